@@ -155,9 +155,17 @@ impl SubscriptionControl {
     }
 
     pub(crate) fn health(&self) -> Health {
-        let (own, reader) = self.0.split_at(self.own().len());
-        let own = own.iter().map(|context| inspect::health(context));
-        let reader = reader.iter().map(|context| retry_health::health(context));
+        self.with_retry_reader(self.own().iter().map(|context| inspect::health(context)))
+    }
+
+    /// Returns the health on one topic. That of a topic of the group itself includes the retry topic.
+    pub(crate) fn health_of(&self, topic: &SubscriptionContext) -> Health {
+        let health = inspect::health(topic);
+        if topic.group == *self.group() { self.with_retry_reader(std::iter::once(health)) } else { health }
+    }
+
+    fn with_retry_reader(&self, own: impl Iterator<Item = Health>) -> Health {
+        let reader = self.0[self.own().len()..].iter().map(|context| retry_health::health(context));
         own.chain(reader).fold(Health::Healthy, combine::health)
     }
 

@@ -3,8 +3,9 @@
 
 use std::sync::{Arc, Weak};
 
-use zms_core::migration::{
-    AckedRanges, Write, Written, failover::ClientReport, registration::RegistrationData,
+use zms_core::{
+    consumer::member_health::MemberHealth,
+    migration::{AckedRanges, Write, Written, failover::ClientReport, registration::RegistrationData},
 };
 
 use super::{
@@ -39,6 +40,9 @@ pub(crate) trait MigrationWriter: Send + Sync {
     /// Adds a report to the client's registration, in this and later sessions. The write runs in the background.
     fn report(&self, _report: ClientReport) {}
 
+    /// Like [`report`](Self::report), for a member's health alone.
+    fn report_health(&self, _health: MemberHealth) {}
+
     /// Tries the topic's standby from now on, whenever it has one. Only the first call has an effect.
     fn try_standby(&self, _client: StandbyClient) {}
 
@@ -60,6 +64,16 @@ impl EntryWriter {
     fn upgrade(&self) -> Option<(Arc<Router>, Arc<Entry>)> {
         Some((self.router.upgrade()?, self.entry.upgrade()?))
     }
+
+    fn change_report(&self, change: impl FnOnce(ClientReport) -> ClientReport) {
+        let Some((router, entry)) = self.upgrade() else { return };
+        let mut known = entry.report.lock();
+        let report = Some(change(known.clone().unwrap_or_default()));
+        if *known != report {
+            *known = report;
+            spawn_update(router, Arc::clone(&entry));
+        }
+    }
 }
 
 impl MigrationWriter for EntryWriter {
@@ -74,14 +88,11 @@ impl MigrationWriter for EntryWriter {
     }
 
     fn report(&self, report: ClientReport) {
-        let Some((router, entry)) = self.upgrade() else { return };
-        let mut known = entry.report.lock();
-        let report =
-            Some(ClientReport { standby: known.as_ref().and_then(|it| it.standby.clone()), ..report });
-        if *known != report {
-            *known = report;
-            spawn_update(router, Arc::clone(&entry));
-        }
+        self.change_report(|known| ClientReport { standby: known.standby, health: known.health, ..report });
+    }
+
+    fn report_health(&self, health: MemberHealth) {
+        self.change_report(|known| ClientReport { health: Some(health), ..known });
     }
 
     fn try_standby(&self, client: StandbyClient) {

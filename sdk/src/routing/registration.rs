@@ -39,7 +39,7 @@ struct EphemeralNode {
     initial: Bytes,
     /// The acknowledgement that replaces the initial data, and the session that it is valid in.
     ack: Option<(u64, Bytes)>,
-    /// The report for failover controllers, which is added to either of these.
+    /// The report for failover controllers and operators, which is added to either of these.
     report: Option<ClientReport>,
     /// The last data known to be written, and the resulting node version.
     written: Option<(Bytes, i32)>,

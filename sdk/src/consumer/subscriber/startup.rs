@@ -7,7 +7,7 @@ use zms_core::{migration::failover::ClientReport, routing::route::GroupRoute};
 
 use super::retry_reader::RetryReader;
 use crate::consumer::{
-    control::{context::SubscriptionContext, failure_topics::FailureTopics},
+    control::{context::SubscriptionContext, failure_topics::FailureTopics, health_report},
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{GroupBinding, GroupClaim, SubscriptionControl},
     options::{Options, client_spec::consumer_spec, mode::Mode, ordering::Ordering},
@@ -64,7 +64,9 @@ pub(super) fn start(
     let handling = Handling { workers, batch_size, runner, limiter: Arc::clone(&limiter), retries };
     let topics = std::iter::once(binding).chain(others).map(|binding| (binding, options.clone()));
     let mut loops: Vec<PollLoop> = Vec::new();
+    let mut writers = Vec::new();
     for (binding, options) in topics.chain(reader.map(|reader| (reader.binding, reader.options))) {
+        writers.push(binding.registration.as_ref().map(|registration| Arc::clone(&registration.writer)));
         let beside = loops.first().map(|first| &*first.close_guard.context);
         let prepared = prepare(binding, options, handling.clone(), &failure_topics, beside)?;
         loops.push(prepared);
@@ -73,6 +75,9 @@ pub(super) fn start(
     loops[0].claim.started(control.clone());
     for prepared in loops {
         prepared.spawn()?;
+    }
+    for (index, writer) in writers.into_iter().enumerate().filter_map(|(index, it)| Some((index, it?))) {
+        health_report::publish(control.clone(), index, writer);
     }
     failure_topics.watch(&control.0[0], is_member);
     Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))

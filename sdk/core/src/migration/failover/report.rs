@@ -1,6 +1,7 @@
-//! What clients add to their registrations for failover controllers.
+//! What clients add to their registrations for failover controllers and operators.
 
 use crate::{
+    consumer::member_health::MemberHealth,
     metadata::{
         json_tree::{Value, object, parse_object},
         name::{ClusterName, TopicName},
@@ -14,6 +15,7 @@ const DEAD_LETTER_TOPIC: &str = "deadLetterTopic";
 const RETRY_TOPIC: &str = "retryTopic";
 const STANDBY: &str = "standby";
 const ENGINES: &str = "engines";
+const HEALTH: &str = "health";
 
 /// Whether a producer can reach the cluster that it sends to. Only producers of topics with a standby report it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -91,7 +93,7 @@ impl TrialResult {
     }
 }
 
-/// The fields of a registration that only failover controllers read. Version 0.1.1 writes only `probe`.
+/// The fields of a registration that a migration does not wait for. Version 0.1.1 writes only `probe`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClientReport {
     /// Whether a producer can reach its cluster.
@@ -106,6 +108,8 @@ pub struct ClientReport {
     pub engines: Vec<String>,
     /// The standby that the client has tried last, and the result.
     pub standby: Option<(ClusterName, TrialResult)>,
+    /// A member's health.
+    pub health: Option<MemberHealth>,
 }
 
 impl ClientReport {
@@ -136,6 +140,9 @@ impl ClientReport {
         if !self.engines.is_empty() {
             fields.insert(ENGINES.to_owned(), self.engines.join(",").as_str().into());
         }
+        if let Some(health) = &self.health {
+            fields.insert(HEALTH.to_owned(), health.to_value());
+        }
         Some(Value::Object(fields).to_string()).filter(|json| json.len() <= MAX_DATA)
     }
 
@@ -154,6 +161,7 @@ impl ClientReport {
             Some((cluster, TrialResult::parse(report.get("result")?.as_str()?)))
         };
         Self {
+            health: fields.get(HEALTH).and_then(MemberHealth::from_value),
             standby: fields.get(STANDBY).and_then(trial),
             probe: fields.get(FIELD).and_then(probe),
             sends: text(SENDS).and_then(Sends::parse),
@@ -231,6 +239,7 @@ mod tests {
     fn sends_count_only_while_the_cluster_responds() {
         let all = [None, Some(Sends::Idle), Some(Sends::Acknowledged), Some(Sends::Unacknowledged)];
         let reports = all.map(|sends| ClientReport {
+            health: None,
             probe: Some(report("a", true)),
             sends,
             dead_letter_topic: TopicName::new("dlq.billing").ok(),
