@@ -53,3 +53,30 @@ fn tail_follows_a_migration_and_leaves_no_group() {
     assert_eq!(later.stdout, "b/0@0\t(null)\tafter\n");
     assert_contains(&later.stderr, "was migrated from cluster a");
 }
+
+#[test]
+fn tail_starts_at_a_location_and_stops_at_the_end_offsets() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    assert_eq!(fixture.done("topic tail $T --to-end"), "");
+    for (partition, payload) in [(0, "other"), (1, "first"), (1, "second"), (1, "third")] {
+        fixture.done(&format!("produce $T --partition {partition} {payload}"));
+    }
+    assert_eq!(fixture.done("topic tail $T --from a/1@1"), "a/1@1\t(null)\tsecond\na/1@2\t(null)\tthird\n");
+    for (arguments, lines) in [
+        ("--to-end", 4),
+        ("--to-end --from -1h", 4),
+        ("--to-end --from 2200-01-01", 0),
+        ("--to-end --max 3", 3),
+    ] {
+        assert_eq!(fixture.done(&format!("topic tail $T {arguments}")).lines().count(), lines, "{arguments}");
+    }
+    assert_contains(&fixture.run("topic tail $T --from a/1@3").expect(3).stderr, "it holds offsets 0 to 2");
+    for (arguments, code) in
+        [("a/2@0", 3), ("nowhere/1@0", 3), ("1@0", 2), ("a/1@-1", 2), ("latest --to-end", 2)]
+    {
+        fixture.run(&format!("topic tail $T --from {arguments}")).expect(code);
+    }
+    fixture.migrate("").expect(0);
+    let former = fixture.run("topic tail $T --from a/0@0 -o json").expect(0).json();
+    assert_eq!((former["cluster"].as_str(), former["payload"].as_str()), (Some("a"), Some("other")));
+}

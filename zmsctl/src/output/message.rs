@@ -1,9 +1,30 @@
 //! Formats the content and the location of a message. `produce --input json` reads the JSON form.
 
 use serde_json::{Map, Value, json};
-use zms_sdk::Receipt;
+use zms_sdk::{ClusterName, Receipt, TopicName, spi::Record};
 
 use crate::text::{display_bytes, insert_bytes, sanitize};
+
+/// Formats a record as `consume` and `topic tail` print it.
+pub(crate) fn record_text(cluster: &ClusterName, record: &Record<'_>) -> String {
+    let content = content_text(record.key, record.payload, headers(record));
+    format!("{cluster}/{}@{}\t{content}", record.partition, record.offset)
+}
+
+pub(crate) fn record_json(cluster: &ClusterName, topic: &TopicName, record: &Record<'_>) -> Value {
+    let mut object = Map::new();
+    object.insert("cluster".to_owned(), cluster.as_str().into());
+    object.insert("topic".to_owned(), topic.as_str().into());
+    object.insert("partition".to_owned(), record.partition.into());
+    object.insert("offset".to_owned(), record.offset.into());
+    object.insert("timestamp".to_owned(), json!(record.timestamp_ms));
+    object.extend(content_json(record.key, record.payload, headers(record)));
+    Value::Object(object)
+}
+
+fn headers<'a>(record: &Record<'a>) -> impl Iterator<Item = (&'a str, Option<&'a [u8]>)> {
+    record.headers.iter().map(|header| (header.name, header.value))
+}
 
 /// Formats the key, the payload and each header, separated by tabs.
 pub(crate) fn content_text<'a>(

@@ -3,13 +3,13 @@
 use std::{sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use serde_json::{Map, Value, json};
 use tokio::{
     sync::Notify,
     time::{Instant, interval, sleep_until},
 };
 use zms_sdk::{
     Delivery, Outcome, RetryPolicy, Subscriber, Subscription, Zms,
+    spi::Record,
     status::{Inspection, PersistentFailureKind, State},
 };
 
@@ -18,7 +18,7 @@ use crate::{
     error::CommandError,
     ops::LEAVE_UNREAD,
     output::{
-        message::{content_json, content_text},
+        message::{record_json, record_text},
         print::{self, StdoutError, note},
         view::View,
     },
@@ -204,7 +204,20 @@ impl Printer {
             return LEAVE_UNREAD;
         }
         // Written outside the lock, so that a slow pipe does not block the command's main loop.
-        let line = print::line(self.output, || text(delivery), || value(delivery));
+        let record = Record {
+            partition: delivery.partition(),
+            offset: delivery.offset(),
+            timestamp_ms: delivery.timestamp_ms(),
+            key: delivery.key(),
+            payload: delivery.payload(),
+            headers: delivery.headers(),
+        };
+        let (cluster, topic) = (delivery.cluster(), delivery.topic());
+        let line = print::line(
+            self.output,
+            || record_text(cluster, &record),
+            || record_json(cluster, topic, &record),
+        );
         let mut state = self.state.lock();
         state.last_activity = Instant::now();
         let outcome = match line {
@@ -228,25 +241,4 @@ impl Printer {
     fn outcome(&self) -> Result<(), CommandError> {
         self.state.lock().write_error.as_ref().map_or(Ok(()), StdoutError::outcome)
     }
-}
-
-fn text(delivery: &Delivery) -> String {
-    let (cluster, partition, offset) = (delivery.cluster(), delivery.partition(), delivery.offset());
-    let content = content_text(delivery.key(), delivery.payload(), headers(delivery));
-    format!("{cluster}/{partition}@{offset}\t{content}")
-}
-
-fn value(delivery: &Delivery) -> Value {
-    let mut object = Map::new();
-    object.insert("cluster".to_owned(), delivery.cluster().as_str().into());
-    object.insert("topic".to_owned(), delivery.topic().as_str().into());
-    object.insert("partition".to_owned(), delivery.partition().into());
-    object.insert("offset".to_owned(), delivery.offset().into());
-    object.insert("timestamp".to_owned(), json!(delivery.timestamp_ms()));
-    object.extend(content_json(delivery.key(), delivery.payload(), headers(delivery)));
-    Value::Object(object)
-}
-
-fn headers(delivery: &Delivery) -> impl Iterator<Item = (&str, Option<&[u8]>)> {
-    delivery.headers().iter().map(|header| (header.name, header.value))
 }
