@@ -1,12 +1,13 @@
-//! A group's lag during a migration, and in a topic whose offsets have gaps.
+//! A group's lag during a migration and in a topic whose offsets have gaps, and the reasons for it.
 
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 use zms_integration_tests::{
     cli::{Deployment, assert_contains, commit_on_a, deployment},
     kafka::client,
-    wait::{TIMEOUT, await_that},
+    wait::{TIMEOUT, await_that, block_on},
 };
+use zms_sdk::{RetryPolicy, Subscription, Zms, consumer::SeekTo};
 
 /// Returns the lag and its bound, on which all commands must agree.
 fn lag(fixture: &Deployment<'_>) -> Value {
@@ -98,4 +99,51 @@ fn a_transaction_marker_is_no_lag_and_compaction_makes_the_lag_an_upper_bound() 
     assert_contains(&fixture.done("group list $T"), "<=3");
     let fired = fixture.run("watch --once --rule lag($T)>2").expect(22);
     assert_contains(&fired.stdout, "now at most 3");
+}
+
+/// Starts the instance `billing-1`, whose handler rejects the payload `poison`.
+pub(crate) fn start_billing(fixture: &Deployment<'_>) -> (Zms, Subscription) {
+    block_on(async {
+        let builder = Zms::builder().zookeeper(&fixture.operator.registry).instance("billing-1");
+        let zms = builder.without_snapshot().connect().await.unwrap();
+        let subscriber = zms.subscribe(&fixture.topic).retry(RetryPolicy::new().attempts(1));
+        let handled = subscriber.handle_blocking(|delivery| match delivery.payload() {
+            Some(b"poison") => Err("the order has no <id>"),
+            _ => Ok(()),
+        });
+        let subscription = handled.await.unwrap();
+        (zms, subscription)
+    })
+}
+
+#[test]
+fn two_commands_show_a_poison_message_with_its_error_and_its_payload() {
+    let fixture = deployment("");
+    fixture.done("group add $T --topic $T");
+    for payload in ["good", "poison", "later"] {
+        fixture.done(&format!("produce $T --partition 1 {payload}"));
+    }
+    let rows = || fixture.run("group lag $T -o json").expect(0).json();
+    let stopped = rows();
+    assert!(stopped[1]["ageMs"].is_u64() && stopped[1]["health"].is_null() && stopped[0]["ageMs"].is_null());
+
+    let (_zms, subscription) = start_billing(&fixture);
+    let shown =
+        |row: &Value| json!(["instance", "health", "cause", "blockingOffset", "reason"].map(|key| &row[key]));
+    let blocked = json!(["billing-1", "degraded", "blocked", 1, "the order has no <id>"]);
+    await_that("the member has published its health", || shown(&rows()[1]) == blocked);
+    assert_eq!(shown(&rows()[0]), json!(["billing-1", "degraded", null, null, null]));
+
+    let report = fixture.done("group lag $T");
+    assert_contains(&report, "blocked: instance billing-1, partition 1, offset 1\n  the order has no <id>\n");
+    let command = report.lines().find_map(|line| line.trim().strip_prefix("zmsctl ")).unwrap();
+    assert_eq!(fixture.done(command), "a/1@1\t(null)\tpoison\n");
+
+    subscription.pause_partitions(&[0]);
+    await_that("the pause is shown", || rows()[0]["cause"] == "paused");
+    subscription.resume_partitions(&[0]);
+    block_on(subscription.seek(1, SeekTo::Offset(2))).unwrap();
+    await_that("the member has recovered", || {
+        shown(&rows()[1]) == json!(["billing-1", "healthy", null, null, null])
+    });
 }

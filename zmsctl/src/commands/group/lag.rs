@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
+use zms_core::metadata::name::shell_quoted;
 use zms_sdk::{ClusterName, GroupName};
 
 use crate::{
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
     ops::backlog::{
         failures::{Counter, Unhandled},
-        lag::{Lag, TopicLag},
+        lag::{Diagnosis, Lag, LagCause},
         offset_reader::OffsetReader,
         offsets::broadcast_notice,
     },
@@ -17,9 +18,11 @@ use crate::{
         print::note,
         view::{View, list},
     },
+    text::{first_few, sanitize},
 };
 
-const COLUMNS: &[&str] = &["partition", "committed", "end", "lag", "member", "clientId", "host"];
+const COLUMNS: &[&str] =
+    &["partition", "committed", "end", "lag", "age", "instance", "health", "cause", "clientId", "host"];
 
 pub(crate) async fn run(
     context: &Context,
@@ -32,8 +35,14 @@ pub(crate) async fn run(
     if group.broadcast {
         note(&broadcast_notice(&name));
     }
-    let lags =
-        OffsetReader::new(admin.clone(), timeout).group_lags((&name, &group), cluster.as_ref()).await?;
+    if group.suspend {
+        note(&format!(
+            "the group is suspended; `zmsctl group set {} --suspend false` resumes it",
+            shell_quoted(&name)
+        ));
+    }
+    let brokers = OffsetReader::new(admin.clone(), timeout);
+    let lags = brokers.group_lags((&name, &group), cluster.as_ref()).await?;
     for (view, lag) in group.per_topic().iter().zip(&lags) {
         lag.warnings().for_each(|warning| note(&warning));
         let clusters: Vec<_> = lag.parts.iter().map(|part| part.cluster.as_str()).collect();
@@ -45,9 +54,12 @@ pub(crate) async fn run(
             lag.total()
         ));
     }
-    let mut rows: Vec<_> = lags.iter().flat_map(TopicLag::rows).collect();
-    let places =
-        [("topic", group.has_several_topics()), ("cluster", lags.iter().any(|it| it.parts.len() > 1))];
+    let Diagnosis { mut rows, causes, warnings } = Diagnosis::of(context, &brokers, &name, &lags).await;
+    for warning in &warnings {
+        note(warning);
+    }
+    let has_several_topics = group.has_several_topics();
+    let places = [("topic", has_several_topics), ("cluster", lags.iter().any(|it| it.parts.len() > 1))];
     let places = places.into_iter().filter_map(|(column, differs)| differs.then_some(column));
     let columns: Vec<_> = places.chain(COLUMNS.iter().copied()).collect();
     for unhandled in Counter::new(context).await?.hurried().count(context, &[(name, group)]).await {
@@ -60,8 +72,37 @@ pub(crate) async fn run(
         }
     }
     let mut lines = rows.clone();
-    lines.iter_mut().for_each(Lag::mark);
-    Ok(View::Report { text: list(&columns, &lines), value: rows.into(), failure: None })
+    for line in &mut lines {
+        Lag::mark(line);
+        line["age"] = line["ageMs"].as_u64().map(age).into();
+    }
+    let mut text = list(&columns, &lines);
+    for cause in &causes {
+        let explanation = explain(cause, has_several_topics);
+        match context.output() {
+            Output::Table => text.extend(["\n", &explanation, "\n"]),
+            // No row has the problems of a member without partitions.
+            Output::Json if cause.partitions.is_empty() => note(&explanation),
+            Output::Json => {}
+        }
+    }
+    Ok(View::Report { text, value: rows.into(), failure: None })
+}
+
+/// Returns the place of a problem, and on further lines its reason and the command that shows its message.
+fn explain(problem: &LagCause, has_several_topics: bool) -> String {
+    let LagCause { instance, topic, cause, partitions, offset, reason, command, .. } = problem;
+    let mut place = vec![format!("instance {instance}")];
+    place.extend(has_several_topics.then(|| format!("topic {topic}")));
+    let numbers: Vec<String> = partitions.iter().map(i32::to_string).collect();
+    let numbers: Vec<&str> = numbers.iter().map(String::as_str).collect();
+    let noun = if numbers.len() == 1 { "partition" } else { "partitions" };
+    place.extend((!numbers.is_empty()).then(|| format!("{noun} {}", first_few(&numbers))));
+    place.extend(offset.map(|offset| format!("offset {offset}")));
+    let lines = [format!("{cause}: {}", place.join(", ")), reason.replace('\n', " ")]
+        .into_iter()
+        .chain(command.clone());
+    lines.map(|line| sanitize(&line)).collect::<Vec<_>>().join("\n  ")
 }
 
 /// Returns a line for the retries and one for the dead letters, if the group has such topics, and warnings.

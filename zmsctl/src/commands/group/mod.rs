@@ -74,8 +74,9 @@ pub(crate) enum Command {
     /// List the groups, with their lag.
     #[command(after_help = list::EXAMPLES)]
     List(list::GroupListArgs),
-    /// Show a group's committed offset, lag and consumer for each partition, on both clusters during a
-    /// migration. Without a committed offset, the whole log counts as lag. Also shows the group's waiting
+    /// Show a group's lag and the reasons for it. Each partition has its committed offset, the age of its
+    /// oldest unhandled record, and its member with any problem that the member reports. Covers both clusters
+    /// of a migration. Without a committed offset, the whole log counts as lag. Also shows the group's waiting
     /// retries and its unreplayed dead letters, from all clusters.
     #[command(after_help = LAG_EXAMPLES)]
     Lag {
@@ -177,7 +178,7 @@ impl Command {
             }
             Self::List(args) => args.run(context).await,
             Self::Lag { name, cluster } => match lag_totals::matching(admin, &name).await? {
-                None => lag::run(context, name, cluster).await,
+                None => Box::pin(lag::run(context, name, cluster)).await,
                 Some(groups) => lag_totals::run(context, groups, cluster.as_ref()).await,
             },
             Self::ResetOffsets(args) => Box::pin(args.run(context)).await,

@@ -3,6 +3,8 @@
 //! [`Scope`] says where they can be, and [`Part`] counts them on one cluster. Commands, the page, the metrics
 //! and `watch` all read both through [`OffsetReader::lags`](super::offset_reader::OffsetReader::lags) or its sampler.
 
+mod ages;
+mod diagnosis;
 mod gaps;
 mod part;
 mod scope;
@@ -15,6 +17,7 @@ use serde_json::Value;
 use crate::ops::problem::Problem;
 
 pub(crate) use self::{
+    diagnosis::{Diagnosis, LagCause},
     gaps::Gaps,
     part::Part,
     scope::{Scope, Start},
@@ -112,11 +115,6 @@ impl TopicLag {
     /// Returns the sum of the committed offsets, which changes whenever the group commits.
     pub(crate) fn committed_sum(&self) -> i64 {
         self.parts.iter().map(|part| part.offsets.committed_sum()).sum()
-    }
-
-    /// Returns one row for each partition on each cluster.
-    pub(crate) fn rows(&self) -> impl Iterator<Item = Value> {
-        self.parts.iter().flat_map(Part::rows)
     }
 
     pub(crate) fn warnings(&self) -> impl Iterator<Item = String> {

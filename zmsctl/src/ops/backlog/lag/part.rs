@@ -59,7 +59,7 @@ impl Part {
         unread_offsets(self.position(partition), log.low..log.high)
     }
 
-    fn partition_lag(&self, partition: i32, log: LogRange) -> Lag {
+    pub(super) fn partition_lag(&self, partition: i32, log: LogRange) -> Lag {
         let unread = self.unread(partition, log);
         if unread.is_empty() || self.finished.contains(&partition) {
             return Lag::exact(0);

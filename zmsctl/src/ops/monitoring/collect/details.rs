@@ -10,7 +10,11 @@ use super::{Collectors, Schedule};
 use crate::{
     error::CommandError,
     ops::{
-        backlog::{lag::TopicLag, offset_reader::OffsetReader, offsets::broadcast_notice},
+        backlog::{
+            lag::{Diagnosis, TopicLag},
+            offset_reader::OffsetReader,
+            offsets::broadcast_notice,
+        },
         failure_topics::letters::recent::RecentLetters,
         monitoring::{
             details::Detail,
@@ -36,7 +40,7 @@ impl Collectors {
         let schedule = if matches!(detail, Detail::Lag(_)) { Schedule::LAG } else { Schedule::DETAILS };
         let read = async || match &detail {
             Detail::Partitions(topic) => Box::pin(self.partitions(topic)).await,
-            Detail::Lag(group) => self.lag(group).await,
+            Detail::Lag(group) => Box::pin(self.lag(group)).await,
             Detail::DeadLetters(group, topic) => {
                 let down = self.clusters_in(&[ClusterState::Down]).into_keys().collect();
                 let with_payloads = self.with_payloads;
@@ -62,8 +66,14 @@ impl Collectors {
         down.retain(|cluster, _| !group.topic_clusters().contains(&cluster));
         brokers.skip(down);
         let lags = brokers.group_lags((name, &group), None).await?;
-        let partitions: Vec<_> = lags.iter().flat_map(TopicLag::rows).collect();
+        let Diagnosis { rows, causes, warnings } = Diagnosis::of(&self.context, &brokers, name, &lags).await;
         let problems: Vec<_> = lags.iter().flat_map(TopicLag::warnings).collect();
-        Ok(json!({ "partitions": partitions, "suspend": group.suspend, "problems": problems }))
+        Ok(json!({
+            "partitions": rows,
+            "suspend": group.suspend,
+            "problems": problems,
+            "causes": causes,
+            "warnings": warnings,
+        }))
     }
 }
