@@ -8,7 +8,7 @@ use zms_integration_tests::{
 };
 
 use super::browser::Browser;
-use crate::dead_letters::deployment;
+use crate::{dead_letters::deployment, lag::start_billing};
 
 const MARKUP: &str = "<img src=x onerror=alert(1)>";
 
@@ -58,6 +58,30 @@ fn the_page_shows_partitions_settings_lag_and_owners() {
     let _dead = fixture.disconnect("a");
     let stale = server.await_json(&lag, |detail| detail["freshness"]["error"].is_string());
     assert!(stale["freshness"]["stale"] == true && stale["data"]["partitions"].is_array(), "{stale}");
+}
+
+#[test]
+fn the_page_lists_a_lagging_group_and_says_why_it_lags() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    let topic = &fixture.topic;
+    fixture.done("group add $T --topic $T");
+    fixture.done("produce $T poison --partition 1");
+    let _service = start_billing(&fixture);
+    let server = Server::start(&fixture.operator);
+    let lag = await_data(&server, &format!("/api/lag?group={topic}"), |data| {
+        data["causes"][0]["cause"] == "blocked"
+    });
+    assert_eq!(json!([lag["causes"][0]["instance"], lag["causes"][0]["offset"]]), json!(["billing-1", 0]));
+    assert!(lag["partitions"][1]["ageMs"].is_u64(), "{lag}");
+
+    if let Some(browser) = Browser::start() {
+        browser.open(&server.url);
+        browser.await_text("h2", "Groups that lag most");
+        browser.open(&format!("{}#group?name={topic}", server.url));
+        browser.await_text(".reason", "the order has no <id>");
+        browser.await_text("code", &format!("zmsctl topic tail {topic} --from a/1@0 --max 1"));
+        browser.assert_no_errors();
+    }
 }
 
 #[test]

@@ -117,6 +117,7 @@ mod tests {
                     cluster,
                     instances: Some(instances),
                     broadcasters: 0,
+                    is_broadcast: false,
                     lag: Option::map(lag, Lag::exact),
                     rate,
                 },

@@ -205,11 +205,15 @@ pub(crate) struct Traffic {
 
 /// The sums of a cluster's known values. A sum is `None` if all of its values are unknown.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct Totals {
     pub(crate) topics: usize,
     pub(crate) groups: usize,
     pub(crate) rate: Option<f64>,
     pub(crate) lag: Option<f64>,
+    /// Whether the sum lacks a value that is unknown.
+    pub(crate) is_rate_partial: bool,
+    pub(crate) is_lag_partial: bool,
 }
 
 /// A group's waiting retries and dead letters.

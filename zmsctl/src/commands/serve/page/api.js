@@ -2,7 +2,8 @@
 
 /**
  * @typedef {{ updatedAtMs: number | null, ageMs: number | null, stale: boolean, error: string | null }} Freshness
- * @typedef {{ topics: number, groups: number, rate: number | null, lag: number | null }} Totals
+ * @typedef {{ topics: number, groups: number, rate: number | null, lag: number | null }} Sums
+ * @typedef {Sums & Record<'isRatePartial' | 'isLagPartial', boolean>} Totals
  * @typedef {{ name: string, state: string, error: string | null }} Health
  * @typedef {Record<'replicas' | 'maxReplicas' | 'peakRate' | 'headroom', number | null>} Load
  * @typedef {Load & { pool: string, problem?: string }} Placement
@@ -68,7 +69,10 @@
  * @typedef {{ cluster: string, role: string, partitions: number | null, records: number | null }} Copy
  * @typedef {{ name: string, value: string, shown: string, isOwn: boolean }} Setting
  * @typedef {Record<'partition' | 'end', number> & { topic: string, cluster: string, committed: number | null }} Offsets
- * @typedef {Offsets & Lag & Record<'member' | 'clientId' | 'host', string | null>} PartitionLag
+ * @typedef {Record<'member' | 'clientId' | 'host' | 'instance' | 'health' | 'cause', string | null>} Owner
+ * @typedef {Offsets & Lag & Owner & { ageMs: number | null }} PartitionLag
+ * @typedef {Record<'instance' | 'topic' | 'cluster' | 'cause' | 'reason', string> & { partitions: number[] }} Problem
+ * @typedef {Problem & { offset: number | null, command: string | null }} LagCause
  *
  * @typedef {object} Letter
  * @property {string} id
@@ -88,7 +92,7 @@
  *     copies: Copy[],
  *     migrations: Finished[],
  *   },
- *   lag: { partitions: PartitionLag[], suspend?: boolean },
+ *   lag: { partitions: PartitionLag[], suspend?: boolean, causes?: LagCause[], warnings?: string[] },
  *   'dead-letters': { topic: string | null, letters: Letter[], isPartial: boolean },
  * }} Details
  */

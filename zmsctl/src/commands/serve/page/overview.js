@@ -12,8 +12,9 @@ import { finding, GROUPS, migration, TOPICS, table } from './table.js';
 /** @type {(cluster: Cluster, status: Status) => Element} */
 function card({ name, bootstrap, totals, placement }, status) {
   const { state, forMs, error } = health(status, name);
-  /** @type {(label: string, value: number | null) => Element} */
-  const figure = (label, value) => html('div', {}, html('dt', {}, label), html('dd', {}, number(value)));
+  /** @type {(label: string, value: number | null, isPartial?: boolean) => Element} */
+  const figure = (label, value, isPartial) =>
+    html('div', {}, html('dt', {}, label), html('dd', {}, isPartial && value !== null && '≥ ', number(value)));
   const link = html('a', { class: `key ${colour(status, name)}`, href: href('topics', { cluster: name }) }, name);
   return html(
     'li',
@@ -24,8 +25,8 @@ function card({ name, bootstrap, totals, placement }, status) {
       { class: status.freshness.traffic.stale && 'stale' },
       figure('Topics', totals.topics),
       figure('Groups', totals.groups),
-      figure('Messages/s', totals.rate),
-      figure('Lag', totals.lag),
+      figure('Messages/s', totals.rate, totals.isRatePartial),
+      figure('Lag', totals.lag, totals.isLagPartial),
     ),
     placement &&
       html(
@@ -109,13 +110,15 @@ async function failingGroups() {
 
 /** @type {View} */
 export async function overview(_, status) {
-  const [history, topics, migrations, findings, failing] = await Promise.all([
+  const [history, topics, groups, migrations, findings, failing] = await Promise.all([
     getHistory({}),
     getPage('topics', { sort: '-rate', limit: '6' }),
+    getPage('groups', { sort: '-lag', limit: '6' }),
     getPage('migrations', { limit: '1' }),
     getPage('findings', { limit: '3' }),
     failingGroups(),
   ]);
+  const lagging = groups.rows.filter((row) => row.lag);
   const marks = status.controller?.events.flatMap((event) => (event.topic ? event.atMs : [])) ?? [];
   /** @type {(title: string, key: 'rate' | 'lag') => Element} */
   const traffic = (title, key) => {
@@ -148,6 +151,13 @@ export async function overview(_, status) {
         more('migrations', migrations),
       ),
     ),
+    lagging.length > 0 &&
+      panel(
+        'Groups that lag most',
+        groups.freshness,
+        table(GROUPS, lagging, status),
+        html('a', { class: 'more', href: href('groups', { sort: '-lag' }) }, 'All groups →'),
+      ),
     failing.length > 0 &&
       panel(
         'Groups with retries or dead letters',

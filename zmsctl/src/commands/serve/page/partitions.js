@@ -1,10 +1,10 @@
 // The panels that show one topic or group partition by partition, and a group's dead letters.
 
 import { html } from './dom.js';
-import { badge, clusterLink, date, empty, number, panel, plural, prose } from './format.js';
+import { badge, clusterLink, date, duration, empty, number, panel, plural, prose } from './format.js';
 import { FINISHED, LAG, table } from './table.js';
 
-/** @import { Copy, Detail, Letter, Partition, PartitionLag, Setting, Status } from './api.js' */
+/** @import { Copy, Detail, LagCause, Letter, Partition, PartitionLag, Setting, Status } from './api.js' */
 /** @import { Column } from './table.js' */
 
 /** The settings that are shown even if the topic inherits them. */
@@ -52,8 +52,24 @@ const lagColumns = (unowned) => [
   exact('Committed', 'committed'),
   exact('Log end', 'end'),
   LAG,
+  { title: 'Oldest record', isNumber: true, cell: (row) => (row.ageMs === null ? '–' : duration(row.ageMs)) },
   { title: 'Owner', cell: (row) => (row.member ? row.clientId || row.member : badge(unowned, 'warn')) },
   { title: 'Host', cell: (row) => row.host?.replace(/^\//, '') ?? '–' },
+  { title: 'Health', cell: (row) => (row.cause ? badge(row.cause, 'warn') : row.health ? badge(row.health) : '–') },
+];
+
+/** @type {Column<LagCause>[]} */
+const CAUSES = [
+  { title: 'Cause', cell: (row) => badge(row.cause, 'warn') },
+  { title: 'Instance', cell: (row) => row.instance },
+  { title: 'Topic', cell: (row) => row.topic },
+  { title: 'Partitions', cell: (row) => html('div', { class: 'reason' }, row.partitions.join(', ') || 'all') },
+  exact('Offset', 'offset'),
+  {
+    title: 'Reason',
+    cell: ({ reason, command }) =>
+      html('div', { class: 'reason' }, lines(reason), command && html('code', {}, command)),
+  },
 ];
 
 /** Keeps the line breaks and the indentation of a stack trace. @param {string} text */
@@ -106,7 +122,14 @@ export function lag({ freshness, data }, status) {
   const rows = data?.partitions.toSorted((a, b) => (b.lag ?? 0) - (a.lag ?? 0)) ?? [];
   const columns = lagColumns(data?.problems.length ? 'unknown' : 'none');
   const title = ['Lag by partition ', data?.suspend && badge('the group is suspended', 'warn')];
-  return panel(title, freshness, rows.length > 0 && table(columns, rows, status), problems(data));
+  return panel(
+    title,
+    freshness,
+    data?.causes?.length ? table(CAUSES, data.causes, status) : null,
+    rows.length > 0 && table(columns, rows, status),
+    problems(data),
+    data?.warnings?.map((text) => html('small', {}, text)),
+  );
 }
 
 /** @type {(detail: Detail<'dead-letters'>) => Element} */

@@ -137,30 +137,44 @@ fn totals(topics: &[TopicRow], groups: &[GroupRow]) -> BTreeMap<String, Totals> 
         let total = totals.entry(cluster.clone()).or_default();
         total.topics += 1;
         add(&mut total.rate, figures.rate);
+        total.is_rate_partial |= figures.rate.is_none();
     }
     for row in groups {
         let Some(cluster) = &row.figures.cluster else { continue };
         let total = totals.entry(cluster.clone()).or_default();
         total.groups += 1;
         add(&mut total.lag, row.lag_as_f64());
+        total.is_lag_partial |= row.is_lag_partial();
     }
     totals
 }
 
-/// Leaves out names that are only reported, because anyone can write to the statistics topics.
+/// Leaves out names that are only reported, because anyone can write to the statistics topics. An incomplete
+/// sum is unknown here, because a chart would show it as a drop.
 fn samples(traffic: &Traffic) -> impl Iterator<Item = Sample<'_>> {
-    let clusters = traffic.totals.iter().map(|(name, it)| (Subject::Cluster, name.as_str(), it.rate, it.lag));
+    let clusters = traffic.totals.iter().map(|(name, total)| {
+        let (rate, lag) =
+            (total.rate.filter(|_| !total.is_rate_partial), total.lag.filter(|_| !total.is_lag_partial));
+        (Subject::Cluster, name.as_str(), rate, lag)
+    });
     let topics = traffic.topics.iter().filter(|row| row.figures.cluster.is_some());
     let topics = topics.map(|row| (Subject::Topic, row.topic.as_str(), row.figures.rate, None));
     let groups = traffic.groups.iter().filter(|row| row.figures.cluster.is_some());
-    let groups = groups.map(|row| (Subject::Group, row.group.as_str(), row.figures.rate, row.lag_as_f64()));
+    let groups = groups.map(|row| {
+        (
+            Subject::Group,
+            row.group.as_str(),
+            row.figures.rate,
+            row.lag_as_f64().filter(|_| !row.is_lag_partial()),
+        )
+    });
     clusters.chain(topics).chain(groups)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ops::monitoring::traffic::rows::Figures;
+    use crate::ops::{backlog::lag::Bound, monitoring::traffic::rows::Figures};
 
     #[test]
     fn a_total_is_unknown_only_if_all_of_its_values_are() {
@@ -180,7 +194,27 @@ mod tests {
         let group = GroupRow { figures: figures(Some("b"), Some(5.0)), lag: Some(7), ..GroupRow::default() };
         let totals = totals(&topics, &[group]);
         assert_eq!(totals.len(), 2);
-        assert_eq!(totals["a"], Totals { topics: 3, groups: 0, rate: Some(0.3), lag: None });
-        assert_eq!(totals["b"], Totals { topics: 1, groups: 1, rate: None, lag: Some(7.0) });
+        let partial = Totals { is_rate_partial: true, ..Totals::default() };
+        assert_eq!(totals["a"], Totals { topics: 3, rate: Some(0.3), ..partial });
+        assert_eq!(totals["b"], Totals { topics: 1, groups: 1, lag: Some(7.0), ..partial });
+    }
+
+    #[test]
+    fn the_chart_has_a_gap_where_a_sum_of_lags_is_incomplete() {
+        let group = |lag, lag_bound, is_broadcast| {
+            let figures = Figures { cluster: Some("a".to_owned()), ..Figures::default() };
+            GroupRow { figures, lag, lag_bound, is_broadcast, ..GroupRow::default() }
+        };
+        let charted = |other: GroupRow| {
+            let groups = vec![group(Some(7), None, false), other];
+            let totals = totals(&[], &groups);
+            let traffic =
+                Traffic { topics: Vec::new().into(), groups: groups.into(), totals, problems: Vec::new() };
+            samples(&traffic).next().unwrap().3
+        };
+        assert_eq!(charted(group(Some(1), Some(Bound::AtMost), false)), Some(8.0));
+        assert_eq!(charted(group(None, None, true)), Some(7.0));
+        assert_eq!(charted(group(None, None, false)), None);
+        assert_eq!(charted(group(Some(1), Some(Bound::AtLeast), false)), None);
     }
 }

@@ -40,6 +40,8 @@ pub(crate) struct GroupRow {
     pub(crate) lag: Option<i64>,
     #[serde(rename = "lagBound")]
     pub(crate) lag_bound: Option<Bound>,
+    #[serde(skip)]
+    pub(crate) is_broadcast: bool,
     /// Only `serve` lists them.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) topics: Option<Vec<String>>,
@@ -94,6 +96,7 @@ impl Rows {
                         figures,
                         lag: lag.map(|it| it.count),
                         lag_bound: lag.and_then(|it| it.bound),
+                        is_broadcast: observed.is_some_and(|it| it.is_broadcast),
                         topics: None,
                     });
                 }
@@ -104,6 +107,12 @@ impl Rows {
 }
 
 impl GroupRow {
+    /// Returns whether some or all of the group's lag could not be read.
+    pub(crate) fn is_lag_partial(&self) -> bool {
+        let lacks_a_cluster = matches!(self.lag_bound, Some(Bound::AtLeast | Bound::About));
+        lacks_a_cluster || (self.lag.is_none() && !self.is_broadcast)
+    }
+
     #[expect(clippy::cast_precision_loss, reason = "a lag is far below 2^53")]
     pub(crate) fn lag_as_f64(&self) -> Option<f64> {
         self.lag.map(|lag| lag as f64)

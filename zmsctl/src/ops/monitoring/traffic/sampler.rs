@@ -33,13 +33,22 @@ pub(crate) struct Observation {
     pub(crate) instances: Option<usize>,
     /// The instances that consume without committing to the group.
     pub(crate) broadcasters: usize,
+    /// A broadcast group has no lag.
+    pub(crate) is_broadcast: bool,
     pub(crate) lag: Option<Lag>,
     pub(crate) rate: Result<OffsetRate, Problem>,
 }
 
 impl Observation {
     pub(crate) fn unknown(reason: Problem) -> Self {
-        Self { cluster: None, instances: None, broadcasters: 0, lag: None, rate: Err(reason) }
+        Self {
+            cluster: None,
+            instances: None,
+            broadcasters: 0,
+            is_broadcast: false,
+            lag: None,
+            rate: Err(reason),
+        }
     }
 
     /// Combines two topics of one group. Each of its instances consumes both.
@@ -55,6 +64,7 @@ impl Observation {
             cluster: self.cluster,
             instances: self.instances.zip(other.instances).map(|(one, other)| one.max(other)),
             broadcasters: self.broadcasters.max(other.broadcasters),
+            is_broadcast: self.is_broadcast,
             lag: self.lag.zip(other.lag).map(|(one, other)| one + other),
             rate,
         }
@@ -107,6 +117,7 @@ impl Sampler {
                     cluster: Some(target.cluster.clone()),
                     instances: count.as_ref().ok().map(|count| count.instances),
                     broadcasters: count.map_or(0, |count| count.broadcasters),
+                    is_broadcast: target.is_broadcast,
                     lag,
                     rate,
                 };
