@@ -140,8 +140,11 @@ impl Planner {
             return;
         }
         self.turns.sizer.observe(fetched);
-        if has_more {
+        // A fetch that has reached the end of a log still shows that the compression is at least this high.
+        if has_more || fetched.bytes > self.turns.sizer.kept_bytes(self.ledger.member_fetch_size) {
             self.turns.sizer.observe_full(fetched, self.ledger.member_fetch_size);
+        }
+        if has_more {
             self.pace.observe(fetched.bytes, self.ledger.bytes + self.queued);
         } else {
             self.pace.interrupt();

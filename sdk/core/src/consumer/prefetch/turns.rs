@@ -175,7 +175,8 @@ impl Turns {
             return;
         }
         let fetch_size = kept.map_or_else(|| self.sizer.choose(demand), |reader| reader.fetch_size);
-        let count = self.affordable(now, fetch_size, pool.saturating_sub(ledger.bytes));
+        let is_tried = kept.is_some_and(|reader| reader.received_at.is_some());
+        let count = self.affordable(now, fetch_size, is_tried, pool.saturating_sub(ledger.bytes));
         if count == 0 {
             return;
         }
@@ -194,14 +195,18 @@ impl Turns {
     }
 
     /// Returns how many further turns fit into `room`. A first one always does, whatever its batch's size.
-    fn affordable(&self, now: Instant, fetch_size: usize, room: usize) -> usize {
+    fn affordable(&self, now: Instant, fetch_size: usize, is_tried: bool, room: usize) -> usize {
         let turns = (room / self.sizer.peak_bytes(fetch_size).max(1)).max(1);
         let further = turns.saturating_sub(self.running.len());
-        if fetch_size != SINGLE_BATCH {
-            return further;
-        }
+        let limit = match fetch_size {
+            SINGLE_BATCH => MAX_SINGLE_TURNS,
+            _ if is_tried => return further,
+            // The member's responses arrive in pieces, which can hide most of the compression. One turn
+            // measures it, whereas a whole round would overrun the budget and be discarded.
+            _ => 1,
+        };
         let recent = self.running.values().filter(|since| now < **since + OVERDUE).count();
-        further.min(MAX_SINGLE_TURNS.saturating_sub(recent))
+        further.min(limit.saturating_sub(recent))
     }
 
     /// Partitions whose worker is idle come first, then the others without records, and then those that have

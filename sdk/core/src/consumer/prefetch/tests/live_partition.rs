@@ -11,6 +11,9 @@ const RATE: usize = 2;
 /// The driver needs up to two checks to notice an idle worker, and a turn follows them. The partition may
 /// also wait for one fetch of each other partition whose worker is idle, but never for a handler.
 const MAX_IDLE_WAIT: usize = 3 * IDLE_CHECK;
+/// A partition with a burst has a backlog of its own, and shares the reader with the others. Beside huge
+/// batches, the reader fetches one batch at a time for up to eight partitions in rotation.
+const STEPS_PER_BURST_BATCH: usize = 10;
 
 /// The records of a batch, and their compression.
 fn batches() -> impl Strategy<Value = (usize, usize)> {
@@ -74,7 +77,7 @@ proptest! {
         let mut simulation = Simulation::new(partitions, speeds);
         let (mut waited, mut keeps_up) = (0, true);
         while simulation.steps < STEPS || !keeps_up {
-            prop_assert!(simulation.steps < 4 * STEPS, "the partition has not caught up after its burst");
+            prop_assert!(simulation.steps < 2 * STEPS + burst / 64 * STEPS_PER_BURST_BATCH, "the partition has not caught up after its burst");
             if simulation.steps == burst_at {
                 simulation.partitions[LIVE].append(burst, burst_batch, 1);
                 keeps_up = false;
