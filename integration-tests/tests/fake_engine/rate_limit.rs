@@ -8,7 +8,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_integration_tests::wait::{TIMEOUT, eventually};
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
 use zms_sdk::{
     Delivery, SubscribeError,
     consumer::{Batch, Ordering, ResizeError},
@@ -149,5 +152,24 @@ async fn invalid_limits_are_rejected() {
     for subscriber in [fixture.subscriber().rate_limit(0, 1), fixture.subscriber().adaptive(0..=4)] {
         let refused = now(subscriber.handle_blocking(|_: Delivery| ()));
         assert!(matches!(refused, Err(SubscribeError::Option { .. })), "{refused:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_workers_share_the_permits() {
+    const PARTITIONS: i32 = 4;
+    for is_blocking in [true, false] {
+        let (fixture, cluster) = Fixture::new(PARTITIONS);
+        (0..PARTITIONS).for_each(|partition| cluster.fill(partition, 1000));
+        let (handled, subscriber) = (Recorder::new(), fixture.subscriber().workers(4).rate_limit(200, 1));
+        let sub = if is_blocking {
+            handled.attach_blocking(subscriber).await
+        } else {
+            handled.attach(subscriber).await
+        };
+        handled.at_least(200).await;
+        sub.shutdown(TIMEOUT).await.unwrap();
+        let calls: Vec<usize> = (0..PARTITIONS).map(|partition| handled.started(partition).len()).collect();
+        assert!(calls.iter().all(|calls| *calls >= 10), "{calls:?}, blocking: {is_blocking}");
     }
 }

@@ -40,7 +40,7 @@ use self::{fair_queue::FairQueue, placement::Placement};
 
 /// The number of tasks that a worker takes from the global queue at once. Loom models have few tasks but must still
 /// fill local queues.
-const CHUNK: RangeInclusive<usize> = if cfg!(loom) { 2..=2 } else { 1..=32 };
+const CHUNK: RangeInclusive<usize> = if cfg!(loom) { 2..=2 } else { 1..=16 };
 
 /// A task that may be pinned to one worker.
 pub trait Homed {
@@ -118,6 +118,10 @@ struct State<T> {
     timer: Option<(usize, Instant)>,
     /// No task is handed out before this time.
     held_until: Option<Instant>,
+    /// The worker that gets the first task after a hold. The others wait until it has called `next`.
+    first_after_hold: Option<usize>,
+    /// The worker at which the search for that one starts next time.
+    rotation: usize,
     /// Set once there has been an unpinned task. Until then the local queues are empty.
     uses_local_queues: bool,
     /// How many tasks a worker takes from the global queue at once.
@@ -151,6 +155,8 @@ impl<T: Homed> Default for RunQueue<T> {
                 next_sequence: 0,
                 timer: None,
                 held_until: None,
+                first_after_hold: None,
+                rotation: 0,
                 uses_local_queues: false,
                 chunk: CHUNK,
                 closed: false,
@@ -296,15 +302,15 @@ impl<T: Homed> RunQueue<T> {
             }
         }
         let mut state = lock(&self.state);
-        state.arrive(handle.index);
+        state.arrive(handle.index, wake);
         if state.closed || handle.index >= state.workers {
             state.leave(handle, wake);
             return Next::End;
         }
         if state.next_deadline().is_some() {
-            state.advance_clock(clock(), wake);
+            state.advance_clock(clock(), handle.index, wake);
         }
-        let found = if state.held_until.is_none() { state.pick(handle) } else { None };
+        let found = if state.is_held() { None } else { state.pick(handle) };
         let next = found.map_or_else(|| Next::Sleep(state.fall_asleep(handle.index)), Next::Run);
         state.wake_next(wake);
         next
@@ -371,10 +377,46 @@ impl<T: Homed> State<T> {
     }
 
     /// Records that a worker has called `next`.
-    fn arrive(&mut self, worker: usize) {
+    fn arrive(&mut self, worker: usize, wake: &mut Vec<usize>) {
         self.waking = self.waking.filter(|waking| *waking != worker);
         if self.slots[worker].asleep {
             self.mark_awake(worker);
+        }
+        if self.first_after_hold.take_if(|first| *first == worker).is_some() {
+            self.wake_pinned(wake);
+        }
+    }
+
+    fn is_held(&self) -> bool {
+        self.held_until.is_some() || self.first_after_hold.is_some()
+    }
+
+    /// Returns the workers that have pinned tasks, in the order of the rotation.
+    fn pinned_workers(&self) -> impl Iterator<Item = usize> {
+        let all = (0..self.slots.len()).map(|step| (self.rotation + step) % self.slots.len());
+        all.filter(|worker| !self.slots[*worker].pinned.is_empty())
+    }
+
+    /// Wakes the workers that went to sleep during a hold although they had pinned tasks.
+    fn wake_pinned(&mut self, wake: &mut Vec<usize>) {
+        for worker in self.pinned_workers().collect::<Vec<_>>() {
+            self.wake_worker(worker, wake);
+        }
+    }
+
+    /// A hold usually ends with a single permit of the rate limit. The worker with the timer would take that
+    /// every time and starve the tasks that are pinned to the others, so the workers go first in rotation.
+    fn end_hold(&mut self, caller: usize, wake: &mut Vec<usize>) {
+        self.held_until = None;
+        let is_waiting = |worker: &usize| *worker == caller || self.slots[*worker].asleep;
+        let Some(first) = self.pinned_workers().find(is_waiting) else { return };
+        self.rotation = first + 1;
+        if first == caller {
+            self.first_after_hold = None;
+            self.wake_pinned(wake);
+        } else {
+            self.first_after_hold = Some(first);
+            self.wake_worker(first, wake);
         }
     }
 
@@ -393,15 +435,9 @@ impl<T: Homed> State<T> {
     }
 
     /// Ends an expired hold and queues the delayed tasks that are due.
-    fn advance_clock(&mut self, now: Instant, wake: &mut Vec<usize>) {
+    fn advance_clock(&mut self, now: Instant, caller: usize, wake: &mut Vec<usize>) {
         if self.held_until.is_some_and(|held_until| held_until <= now) {
-            self.held_until = None;
-            // These workers went to sleep during the hold although they had pinned tasks.
-            for worker in 0..self.slots.len() {
-                if !self.slots[worker].pinned.is_empty() {
-                    self.wake_worker(worker, wake);
-                }
-            }
+            self.end_hold(caller, wake);
         }
         while self.parked.first_key_value().is_some_and(|((due, _), _)| *due <= now) {
             if let Some((_, work)) = self.parked.pop_first() {
@@ -466,7 +502,7 @@ impl<T: Homed> State<T> {
             return;
         }
         let timer_owner = self.timer.map(|(worker, _)| worker);
-        let woken = if self.held_until.is_none() && self.has_work() {
+        let woken = if !self.is_held() && self.has_work() {
             let other = self.idle.iter().rev().find(|idle| Some(**idle) != timer_owner);
             other.or(self.idle.last()).copied()
         } else {
