@@ -1,6 +1,6 @@
 //! Prints a fixed range of a topic's records on one cluster.
 
-use std::{str::FromStr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, str::FromStr, sync::Arc, time::Duration};
 
 use tokio::sync::mpsc;
 use zms_sdk::{
@@ -75,7 +75,7 @@ impl Excerpt<'_> {
         for (id, range) in (0..).zip(&mut log.ranges) {
             range.low = if id == *partition { *offset } else { range.high };
         }
-        self.print(context, interrupt, log).await
+        self.print(context, interrupt, log, Some(*offset)).await
     }
 
     /// Prints all partitions from `from` to their ends.
@@ -91,7 +91,7 @@ impl Excerpt<'_> {
                 "--from latest is already at the end; give an earlier start".to_owned(),
             ));
         }
-        self.print(context, interrupt, self.log(context, cluster, from).await?).await
+        self.print(context, interrupt, self.log(context, cluster, from).await?, None).await
     }
 
     async fn log(
@@ -105,10 +105,7 @@ impl Excerpt<'_> {
         let admin = connect_cluster(&registry, name).await?;
         let (topic, timeout) = (self.topic.clone(), context.timeout());
         run_blocking(move || {
-            let failed = |error: EngineError| {
-                let what = format!("cannot read the offsets of topic {topic}");
-                CommandError::Cluster { cluster: cluster.name.clone(), what, error }
-            };
+            let failed = |error| unreadable(&cluster.name, &topic, error);
             let mut ranges = admin.log_ranges(&topic, timeout).map_err(failed)?;
             if let ConsumeFrom::Timestamp(unix_ms) = from {
                 let starts = admin.offsets_for_times(&topic, unix_ms, timeout).map_err(failed)?;
@@ -123,11 +120,13 @@ impl Excerpt<'_> {
         .await
     }
 
+    /// `wanted` is the offset at which the caller expects the first record.
     async fn print(
         &self,
         context: &Context,
         interrupt: &mut Interrupt,
         log: ClusterLog,
+        mut wanted: Option<i64>,
     ) -> Result<View, CommandError> {
         let (output, timeout) = (context.output(), self.timeout.unwrap_or(context.timeout()));
         let (group, registry) = (GroupName::new(self.topic.as_str())?, context.registry().await?);
@@ -136,19 +135,30 @@ impl Excerpt<'_> {
         let (is_wanted, _receiver) = mpsc::channel::<()>(1);
         let printing = run_blocking(move || {
             let (cluster, topic) = (log.cluster.name.clone(), log.topic.clone());
+            let mut gaps = Gaps::of(&log);
             let mut reader = LogReader::open(log, &group, &registry)?;
             let (mut printed, mut written) = (0, Ok(()));
             while printed < max && written.is_ok() && !reader.remaining().is_empty() && !is_wanted.is_closed()
             {
                 reader.advance(&reader.unfinished(), timeout, |record| {
                     if printed < max && written.is_ok() {
+                        gaps.pass(record.partition, record.offset..record.offset + 1);
+                        if let Some(wanted) = wanted.take().filter(|wanted| *wanted != record.offset) {
+                            note(&format!(
+                                "offset {wanted} holds no message; the next is at {}",
+                                record.offset
+                            ));
+                        }
                         let text = || record_text(&cluster, record);
                         written = print::line(output, text, || record_json(&cluster, &topic, record));
                         printed += u64::from(written.is_ok());
                     }
                 })?;
             }
-            written.or_else(|error| error.outcome()).map(|()| printed)
+            if let Err(error) = written {
+                return error.outcome().map(|()| printed);
+            }
+            gaps.check(reader.remaining(), printed < max, timeout).map(|()| printed)
         });
         let printed = tokio::select! {
             printed = printing => printed?,
@@ -159,4 +169,56 @@ impl Excerpt<'_> {
         }
         Ok(View::Printed)
     }
+}
+
+/// Finds the offsets that were passed without a record. Compaction and transactions leave such gaps, and so
+/// does retention that overtakes the reader.
+struct Gaps {
+    next: BTreeMap<i32, i64>,
+    /// The start of each partition's first gap.
+    first: BTreeMap<i32, i64>,
+}
+
+impl Gaps {
+    fn of(log: &ClusterLog) -> Self {
+        Self { next: (0..).zip(log.ranges.iter().map(|range| range.low)).collect(), first: BTreeMap::new() }
+    }
+
+    fn pass(&mut self, partition: i32, offsets: Range<i64>) {
+        if let Some(next) = self.next.insert(partition, offsets.end).filter(|next| *next < offsets.start) {
+            self.first.entry(partition).or_insert(next);
+        }
+    }
+
+    /// Fails if the log now starts behind a gap.
+    fn check(
+        mut self,
+        log: &ClusterLog,
+        has_reached_ends: bool,
+        timeout: Duration,
+    ) -> Result<(), CommandError> {
+        for (partition, range) in (0..).zip(&log.ranges).filter(|_| has_reached_ends) {
+            self.pass(partition, range.high..range.high);
+        }
+        if self.first.is_empty() {
+            return Ok(());
+        }
+        let ranges = log
+            .admin
+            .log_ranges(&log.topic, timeout)
+            .map_err(|error| unreadable(&log.cluster.name, &log.topic, error))?;
+        let is_overtaken =
+            |(id, range): &(i32, LogRange)| self.first.get(id).is_some_and(|gap| *gap < range.low);
+        match (0..).zip(ranges).find(is_overtaken) {
+            Some((partition, LogRange { low, .. })) => Err(CommandError::Other(format!(
+                "messages may be missing: partition {partition} was deleted up to offset {low} while it was read"
+            ))),
+            None => Ok(()),
+        }
+    }
+}
+
+fn unreadable(cluster: &ClusterName, topic: &TopicName, error: EngineError) -> CommandError {
+    let what = format!("cannot read the offsets of topic {topic}");
+    CommandError::Cluster { cluster: cluster.clone(), what, error }
 }

@@ -90,7 +90,9 @@ impl LogReader {
         while self.log.ranges == before {
             if Instant::now() >= deadline {
                 let LogRange { low, high } = first;
-                let reason = format!("partition {id} was not read from offset {low} to {high} in time");
+                let has_responded = self.client.known_end(id).is_some();
+                let hint = if has_responded { "; a transaction may be open there" } else { "" };
+                let reason = format!("partition {id} was not read from offset {low} to {high} in time{hint}");
                 let timed_out = EngineError { kind: FailureKind::Unreachable, reason };
                 return Err(self.failed(last_error.unwrap_or(timed_out)));
             }
