@@ -147,3 +147,20 @@ fn two_commands_show_a_poison_message_with_its_error_and_its_payload() {
         shown(&rows()[1]) == json!(["billing-1", "healthy", null, null, null])
     });
 }
+
+#[test]
+fn a_batch_that_fails_as_a_whole_is_shown_with_all_of_its_messages() {
+    let fixture = deployment("");
+    fixture.done("group add $T --topic $T");
+    fixture.done("produce $T order --partition 0 --count 3");
+    let _service = block_on(async {
+        let zms =
+            Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect().await.unwrap();
+        let subscriber =
+            zms.subscribe(&fixture.topic).batch_wait(TIMEOUT).retry(RetryPolicy::new().attempts(1));
+        (subscriber.handle_batch(3, |_| async { Err::<(), _>("one is invalid") }).await.unwrap(), zms)
+    });
+    let expected =
+        fixture.expand("offsets 0 to 2\n  one is invalid\n  zmsctl topic tail $T --from a/0@0 --max 3\n");
+    await_that("the batch is shown", || fixture.done("group lag $T").ends_with(&expected));
+}

@@ -4,8 +4,9 @@ use crate::metadata::json_tree::{Value, object};
 
 /// The limit of the encoded report. The registry keeps every registration in memory, and migrations read them.
 const MAX_BYTES: usize = 8 << 10;
-/// An error can hold a whole payload or stack trace. Its start usually names the cause.
-const MAX_REASON_CHARS: usize = 300;
+/// The lengths to which errors are cut, one after the other, until all problems fit. An error can hold a whole
+/// payload or stack trace, and its start usually names the cause.
+const REASON_CHARS: [usize; 3] = [300, 100, 30];
 /// A longer list could leave no room for any problem.
 const MAX_PARTITIONS: usize = 500;
 
@@ -33,6 +34,9 @@ pub struct MemberProblem {
     pub partitions: Vec<i32>,
     /// The offset of the message that the partition waits for.
     pub offset: Option<i64>,
+    /// Set if a batch from `offset` to this one has failed as a whole, so that any of its messages may be
+    /// the cause.
+    pub last_offset: Option<i64>,
     /// The error, or an explanation.
     pub reason: String,
 }
@@ -40,13 +44,20 @@ pub struct MemberProblem {
 impl MemberHealth {
     /// Shortens the report until it fits into a registration.
     #[must_use]
-    pub fn bounded(mut self) -> Self {
+    pub fn bounded(self) -> Self {
+        let [preferred @ .., shortest] = REASON_CHARS;
+        let mut attempts = preferred.into_iter().map(|chars| self.clone().cut(chars));
+        let complete = attempts.find(|cut| cut.problems.len() == self.problems.len());
+        complete.unwrap_or_else(|| self.cut(shortest))
+    }
+
+    fn cut(mut self, reason_chars: usize) -> Self {
         let problems = std::mem::take(&mut self.problems);
         self.is_partial |= self.partitions.len() > MAX_PARTITIONS;
         self.partitions.truncate(MAX_PARTITIONS);
         let mut size = self.to_value().to_string().len();
         for mut problem in problems {
-            if let Some((end, _)) = problem.reason.char_indices().nth(MAX_REASON_CHARS) {
+            if let Some((end, _)) = problem.reason.char_indices().nth(reason_chars) {
                 problem.reason.replace_range(end.., "…");
             }
             self.is_partial |= problem.partitions.len() > MAX_PARTITIONS;
@@ -90,6 +101,7 @@ impl MemberProblem {
             "cause": self.cause.as_str(),
             "partitions": self.partitions.clone(),
             "offset": self.offset,
+            "lastOffset": self.last_offset,
             "reason": self.reason.as_str(),
         })
     }
@@ -99,6 +111,7 @@ impl MemberProblem {
             cause: text(value, "cause")?,
             partitions: partitions(value)?,
             offset: value.get("offset").and_then(Value::as_i64),
+            last_offset: value.get("lastOffset").and_then(Value::as_i64),
             reason: text(value, "reason")?,
         })
     }
@@ -122,6 +135,7 @@ mod tests {
             cause: "blocked".to_owned(),
             partitions: vec![partition],
             offset: Some(7),
+            last_offset: None,
             reason: reason.to_owned(),
         };
         MemberHealth {
@@ -135,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_report_keeps_its_format() {
-        let stored = r#"{"health":{"status":"degraded","cluster":"a","partitions":[0],"problems":[{"cause":"blocked","partitions":[0],"offset":7,"reason":"no \"id\""}],"isPartial":false}}"#;
+        let stored = r#"{"health":{"status":"degraded","cluster":"a","partitions":[0],"problems":[{"cause":"blocked","partitions":[0],"offset":7,"lastOffset":null,"reason":"no \"id\""}],"isPartial":false}}"#;
         let report =
             ClientReport { health: Some(blocked(1, "no \"id\"").bounded()), ..ClientReport::default() };
         assert_eq!(report.added_to(b"{}").unwrap(), stored);
@@ -145,10 +159,11 @@ mod tests {
 
     #[test]
     fn a_report_of_any_size_is_cut_to_the_limit_and_says_so() {
-        for (count, reason) in [(5000, "x"), (100, "订单"), (10, "\u{1}")] {
+        for (count, reason) in [(5000, "x"), (100, "订单"), (50, "\u{1}")] {
             let health = blocked(count, &reason.repeat(100_000 / usize::try_from(count).unwrap())).bounded();
             assert!(health.to_value().to_string().len() <= MAX_BYTES);
             assert!(health.is_partial && !health.problems.is_empty());
         }
+        assert!(!blocked(40, &"x".repeat(400)).bounded().is_partial, "the errors are cut first");
     }
 }

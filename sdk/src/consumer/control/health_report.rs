@@ -18,6 +18,7 @@ use crate::{
             health::{Cause, Health},
             inspection::PauseReason,
         },
+        worker::worker_status::ActiveCall,
     },
     engine::FetchObstacle,
     routing::MigrationWriter,
@@ -95,7 +96,7 @@ impl Reporter {
         let mut problems = self.failing_messages(&states);
         match health {
             Health::Starting { causes } | Health::Degraded { causes } => {
-                problems.extend(causes.iter().flat_map(|cause| describe(cause, &states)));
+                problems.extend(causes.iter().flat_map(|cause| describe(cause, context)));
             }
             Health::Failed { failure } => problems.push(problem(&name(&failure.kind), &[], &failure.reason)),
             Health::Stopped { fault: Some(fault) } => {
@@ -124,6 +125,11 @@ impl Reporter {
                 let cause = if is_blocked { "blocked" } else { "retrying" };
                 problems.push(MemberProblem {
                     offset: Some(failing.offset),
+                    last_offset: progress
+                        .failed_batch
+                        .as_ref()
+                        .filter(|it| *it.start() == failing.offset)
+                        .map(|it| *it.end()),
                     ..problem(cause, &[partition], &failing.reason)
                 });
             }
@@ -132,17 +138,19 @@ impl Reporter {
     }
 }
 
-fn describe(cause: &Cause, states: &BTreeMap<i32, PartitionState>) -> Vec<MemberProblem> {
+fn describe(cause: &Cause, context: &SubscriptionContext) -> Vec<MemberProblem> {
     let name = name(cause);
     let (partitions, reason): (&[i32], &str) = match cause {
         Cause::StuckHandler { partitions, .. } => {
-            let position =
-                |partition| Some(states.get(partition)?.assignment.as_ref()?.progress().tracker.position());
-            let stuck = |partition| MemberProblem {
-                offset: position(partition),
-                ..problem(&name, &[*partition], "a handler call has not returned")
+            let mut calls = context.sizer.stuck_calls(Instant::now());
+            calls.retain(|call| partitions.contains(&call.partition));
+            calls.sort_by_key(|call| (call.partition, call.offset));
+            let stuck = |call: &ActiveCall| MemberProblem {
+                offset: Some(call.offset),
+                last_offset: (call.last_offset > call.offset).then_some(call.last_offset),
+                ..problem(&name, &[call.partition], "a handler call has not returned")
             };
-            return partitions.iter().map(stuck).collect();
+            return calls.iter().map(stuck).collect();
         }
         Cause::Blocked { partitions } => (partitions, "a message has exhausted its attempts"),
         Cause::NoProgress { partitions, reason, .. } | Cause::AssignmentCallback { partitions, reason } => {
@@ -179,6 +187,7 @@ fn problem(cause: &str, partitions: &[i32], reason: &str) -> MemberProblem {
         cause: cause.to_owned(),
         partitions: partitions.to_vec(),
         offset: None,
+        last_offset: None,
         reason: reason.to_owned(),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    ops::RangeInclusive,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
@@ -62,6 +63,8 @@ pub(crate) struct Progress {
     pub(crate) failing: Option<FailingRecord>,
     /// The failure with the lowest offset, which is the one that keeps the position from advancing.
     pub(crate) first_failing: Option<FailingRecord>,
+    /// The offsets of that message's batch, if the handler has failed the batch as a whole.
+    pub(crate) failed_batch: Option<RangeInclusive<i64>>,
     /// The offsets of messages that have exhausted their attempts and are still being retried.
     pub(crate) blocked: BTreeSet<i64>,
     /// The latest retry time of the messages that failed in a stream.
@@ -84,6 +87,7 @@ impl PartitionEpoch {
                 tracker,
                 failing: None,
                 first_failing: None,
+                failed_batch: None,
                 blocked: BTreeSet::new(),
                 retry_at: None,
                 awaited: None,
@@ -165,6 +169,14 @@ impl PartitionEpoch {
             progress.first_failing = Some(failing.clone());
         }
         progress.failing = Some(failing);
+    }
+
+    /// Records the offsets of a batch that has left failures. `is_whole` says that they share one outcome.
+    pub(crate) fn set_failed_batch(&self, offsets: RangeInclusive<i64>, is_whole: bool) {
+        let mut progress = self.progress();
+        if progress.first_failing.as_ref().is_some_and(|first| offsets.contains(&first.offset)) {
+            progress.failed_batch = (is_whole && offsets.start() < offsets.end()).then_some(offsets);
+        }
     }
 
     /// Returns `false` if the message was blocked already.

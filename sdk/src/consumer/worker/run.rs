@@ -233,6 +233,10 @@ impl WorkerRun {
                 index += 1;
             }
         }
+        if let Some((first, last)) = failed.front().zip(failed.back()) {
+            let offsets = first.first().offset()..=last.first().offset();
+            first.assignment().set_failed_batch(offsets, matches!(outcomes, Outcomes::Same(..)));
+        }
         self.slices = failed;
     }
 

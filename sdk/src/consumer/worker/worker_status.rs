@@ -32,6 +32,7 @@ pub(crate) struct ActiveCall {
     pub(crate) partition: i32,
     /// For a batch, the first offset.
     pub(crate) offset: i64,
+    pub(crate) last_offset: i64,
     /// The time of the first sample that found this call.
     pub(crate) first_seen: Instant,
     /// `first_seen` as wall-clock time.
@@ -43,7 +44,15 @@ pub(crate) struct ActiveCall {
 impl ActiveCall {
     pub(super) fn unacknowledged(partition: i32, offset: i64, yielded: Instant) -> Self {
         let since = SystemTime::now() - yielded.elapsed();
-        Self { number: 0, partition, offset, first_seen: yielded, since, is_unacknowledged: true }
+        Self {
+            number: 0,
+            partition,
+            offset,
+            last_offset: offset,
+            first_seen: yielded,
+            since,
+            is_unacknowledged: true,
+        }
     }
 }
 
@@ -77,12 +86,14 @@ impl WorkerStatus {
         }
         let number = self.calls.load(Relaxed);
         let (partition, offset) = (self.partition.load(Relaxed), self.first.load(Relaxed));
+        let last_offset = self.last.load(Relaxed);
         Some(match previous {
-            Some(call) if call.number == number => ActiveCall { partition, offset, ..call },
+            Some(call) if call.number == number => ActiveCall { partition, offset, last_offset, ..call },
             _ => ActiveCall {
                 number,
                 partition,
                 offset,
+                last_offset,
                 first_seen: now,
                 since: SystemTime::now(),
                 is_unacknowledged: false,

@@ -91,14 +91,17 @@ pub(crate) async fn run(
 
 /// Returns the place of a problem, and on further lines its reason and the command that shows its message.
 fn explain(problem: &LagCause, has_several_topics: bool) -> String {
-    let LagCause { instance, topic, cause, partitions, offset, reason, command, .. } = problem;
+    let LagCause { instance, topic, cause, partitions, offset, last_offset, reason, command, .. } = problem;
     let mut place = vec![format!("instance {instance}")];
     place.extend(has_several_topics.then(|| format!("topic {topic}")));
     let numbers: Vec<String> = partitions.iter().map(i32::to_string).collect();
     let numbers: Vec<&str> = numbers.iter().map(String::as_str).collect();
     let noun = if numbers.len() == 1 { "partition" } else { "partitions" };
     place.extend((!numbers.is_empty()).then(|| format!("{noun} {}", first_few(&numbers))));
-    place.extend(offset.map(|offset| format!("offset {offset}")));
+    place.extend(offset.map(|offset| match last_offset {
+        Some(last) => format!("the batch of offsets {offset} to {last}"),
+        None => format!("offset {offset}"),
+    }));
     let lines = [format!("{cause}: {}", place.join(", ")), reason.replace('\n', " ")]
         .into_iter()
         .chain(command.clone());

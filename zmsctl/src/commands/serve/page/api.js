@@ -72,7 +72,7 @@
  * @typedef {Record<'member' | 'clientId' | 'host' | 'instance' | 'health' | 'cause', string | null>} Owner
  * @typedef {Offsets & Lag & Owner & { ageMs: number | null }} PartitionLag
  * @typedef {Record<'instance' | 'topic' | 'cluster' | 'cause' | 'reason', string> & { partitions: number[] }} Problem
- * @typedef {Problem & { offset: number | null, command: string | null }} LagCause
+ * @typedef {Problem & Record<'offset' | 'lastOffset', number | null> & { command: string | null }} LagCause
  *
  * @typedef {object} Letter
  * @property {string} id

@@ -64,7 +64,11 @@ const CAUSES = [
   { title: 'Instance', cell: (row) => row.instance },
   { title: 'Topic', cell: (row) => row.topic },
   { title: 'Partitions', cell: (row) => html('div', { class: 'reason' }, row.partitions.join(', ') || 'all') },
-  exact('Offset', 'offset'),
+  {
+    title: 'Offset',
+    isNumber: true,
+    cell: ({ offset, lastOffset }) => (lastOffset === null ? String(offset ?? '–') : `${offset} to ${lastOffset}`),
+  },
   {
     title: 'Reason',
     cell: ({ reason, command }) =>

@@ -30,6 +30,7 @@ pub(crate) struct Diagnosis {
 
 /// A problem that a member reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct LagCause {
     pub(crate) instance: String,
     pub(crate) topic: String,
@@ -38,8 +39,10 @@ pub(crate) struct LagCause {
     /// Empty if it concerns the whole member.
     pub(crate) partitions: Vec<i32>,
     pub(crate) offset: Option<i64>,
+    /// Set if the problem is that of a whole batch.
+    pub(crate) last_offset: Option<i64>,
     pub(crate) reason: String,
-    /// The command that prints the message at `offset`.
+    /// The command that prints the message at `offset`, or the batch.
     pub(crate) command: Option<String>,
 }
 
@@ -81,6 +84,7 @@ impl Diagnosis {
                 row["health"] = owner.map(|(_, health, _)| health.status.as_str()).into();
                 row["cause"] = problem.map(|problem| problem.cause.as_str()).into();
                 row["blockingOffset"] = problem.and_then(|problem| problem.offset).into();
+                row["lastBlockingOffset"] = problem.and_then(|problem| problem.last_offset).into();
                 row["reason"] = problem.map(|problem| problem.reason.as_str()).into();
                 rows.push(row);
             }
@@ -101,13 +105,18 @@ impl Member {
         }
     }
 
-    /// Lists the problems, without those whose partitions an earlier and more specific one has explained.
+    /// Lists the problems. One that names no message is left out for the partitions that an earlier and more
+    /// specific one has explained.
     fn causes(&self, only_topic: &str) -> Vec<LagCause> {
         let Some(health) = &self.health else { return Vec::new() };
         let (topic, cluster) = (self.topic.as_deref().unwrap_or(only_topic), &health.cluster);
         let mut causes: Vec<LagCause> = Vec::new();
-        for MemberProblem { cause, partitions: named, offset, reason } in health.problems.iter().cloned() {
-            let is_new = |partition: &i32| causes.iter().all(|known| !known.partitions.contains(partition));
+        for MemberProblem { cause, partitions: named, offset, last_offset, reason } in
+            health.problems.iter().cloned()
+        {
+            let is_new = |partition: &i32| {
+                offset.is_some() || causes.iter().all(|known| !known.partitions.contains(partition))
+            };
             let partitions: Vec<i32> = named.iter().copied().filter(is_new).collect();
             if partitions.is_empty() && !named.is_empty() {
                 continue;
@@ -115,10 +124,21 @@ impl Member {
             let command = partitions.first().zip(offset).map(|(partition, offset)| {
                 // Anyone may create a registration, and an operator pastes this.
                 let [topic, cluster] = [topic, cluster.as_str()].map(shell_quoted);
-                format!("zmsctl topic tail {topic} --from {cluster}/{partition}@{offset} --max 1")
+                let count = last_offset.unwrap_or(offset).abs_diff(offset).saturating_add(1);
+                format!("zmsctl topic tail {topic} --from {cluster}/{partition}@{offset} --max {count}")
             });
             let (instance, topic, cluster) = (self.instance.clone(), topic.to_owned(), cluster.clone());
-            causes.push(LagCause { instance, topic, cluster, cause, partitions, offset, reason, command });
+            causes.push(LagCause {
+                instance,
+                topic,
+                cluster,
+                cause,
+                partitions,
+                offset,
+                last_offset,
+                reason,
+                command,
+            });
         }
         causes
     }
