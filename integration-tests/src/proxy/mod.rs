@@ -77,6 +77,9 @@ struct State {
     connections: HashMap<u64, Connection>,
     /// The ids of the processes that get no response.
     refused: Vec<u32>,
+    max_connections: Option<usize>,
+    /// The connections with lower ids have been forgotten.
+    first_known_id: u64,
     observer: Option<Observer>,
     rules: Vec<Weak<Rule>>,
     /// Each new connection gets a copy.
@@ -145,6 +148,8 @@ impl Proxy {
             next_id: 0,
             connections: HashMap::new(),
             refused: Vec::new(),
+            max_connections: None,
+            first_known_id: 0,
             observer: None,
             rules: Vec::new(),
             editor: None,
@@ -204,6 +209,18 @@ impl Proxy {
     /// Closes the current connections, and keeps accepting new ones.
     pub fn drop_connections(&self) {
         self.shared.close_all();
+    }
+
+    /// Discards everything on the current connections without closing them, like a gateway that has forgotten
+    /// them. New connections work.
+    pub fn forget_connections(&self) {
+        let mut state = self.shared.lock();
+        state.first_known_id = state.next_id;
+    }
+
+    /// Closes each new connection at once while `limit` are open, as a broker does for one address.
+    pub fn limit_connections(&self, limit: usize) {
+        self.shared.lock().max_connections = Some(limit);
     }
 
     /// Closes the current connections, and forwards new ones to `target`, as if that had taken the address over.
@@ -334,6 +351,9 @@ impl Shared {
     fn register(&self, client: TcpStream) -> io::Result<(u64, TcpStream)> {
         client.set_nodelay(true)?;
         let mut state = self.lock();
+        if state.max_connections.is_some_and(|limit| state.connections.len() >= limit) {
+            return Err(io::ErrorKind::ConnectionRefused.into());
+        }
         let id = state.next_id;
         state.next_id += 1;
         let meter = Meter::new(matches!(self.protocol, Protocol::Kafka | Protocol::RewrittenKafka));
@@ -456,7 +476,7 @@ impl Shared {
         if let Some(connection) = state.connections.get_mut(&id).filter(|_| discards) {
             connection.is_corrupt = true;
         }
-        discards
+        discards || id < state.first_known_id
     }
 
     fn close(&self, id: u64) {

@@ -32,8 +32,19 @@ impl RewritingProxy {
     /// # Panics
     /// If `broker` is not an IP address with a port, or Kafka's schemas cannot be read.
     pub fn start(broker: &str) -> Result<Self, ServiceError> {
+        Self::with_round_trip(broker, Duration::ZERO)
+    }
+
+    /// Like [`start`](Self::start), and delays the traffic.
+    ///
+    /// # Errors
+    /// As [`start`](Self::start).
+    ///
+    /// # Panics
+    /// As [`start`](Self::start).
+    pub fn with_round_trip(broker: &str, round_trip: Duration) -> Result<Self, ServiceError> {
         let broker: std::net::SocketAddr = broker.parse().expect("a socket address");
-        let proxy = Proxy::listen(broker.port(), Duration::ZERO, Protocol::RewrittenKafka)?;
+        let proxy = Proxy::listen(broker.port(), round_trip, Protocol::RewrittenKafka)?;
         let mut this = Self { proxy, ports: Vec::new() };
         this.ports = PORTS.map(|field| this.set(field, this.proxy.port().into())).into();
         Ok(this)

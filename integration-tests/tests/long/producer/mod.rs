@@ -2,6 +2,7 @@
 
 mod broker_loss;
 mod dead_cluster;
+mod recovery;
 mod soak;
 mod stalled_source;
 mod wide;

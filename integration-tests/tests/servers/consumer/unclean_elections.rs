@@ -11,10 +11,9 @@ use std::{
 
 use fastrand::Rng;
 use parking_lot::Mutex;
-use rdkafka::consumer::Consumer;
 use zms_integration_tests::{
     deployment::{CLOSE_TIMEOUT, Deployment},
-    kafka::{PlainRecord, consumer, leaders, read_topic, write_records},
+    kafka::{PlainRecord, await_in_sync, leaders, read_topic, write_records},
     resources::HEAVY,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that, block_on, retry},
@@ -233,13 +232,4 @@ fn a_series_of_unclean_elections_skips_no_record_of_the_final_log() {
     }
     site.assert_truncations_were_exact(ELECTIONS);
     block_on(site.zms.close(CLOSE_TIMEOUT)).unwrap();
-}
-
-fn await_in_sync(cluster: &KafkaCluster, topic: &str) {
-    let client = consumer(cluster, "observer");
-    await_that("both replicas are in sync", || {
-        let metadata = client.fetch_metadata(Some(topic), CLOSE_TIMEOUT);
-        metadata
-            .is_ok_and(|it| it.topics()[0].partitions().iter().all(|partition| partition.isr().len() == 2))
-    });
 }
