@@ -38,6 +38,16 @@ const UNKNOWN_TOPIC_TIMEOUT: (&str, &str) = ("topic.metadata.propagation.max.ms"
 /// The maximum reconnect backoff. librdkafka's default of 10 s delays both the timeout of records in flight to a dead
 /// broker and the detection of its return by up to that long.
 const RECONNECT: (&str, &str) = ("reconnect.backoff.max.ms", "2000");
+/// Without it, a connection that a gateway has forgotten is found only by the next request.
+const KEEP_ALIVE: (&str, &str) = ("socket.keepalive.enable", "true");
+/// The time after which librdkafka gives up a request and its connection. Its default is a minute.
+const SOCKET_TIMEOUT: &str = "socket.timeout.ms";
+/// That of a consumer is the Java client's request timeout.
+const CONSUMER_TIMEOUT: (&str, &str) = (SOCKET_TIMEOUT, "30000");
+/// A broker responds by itself when a producer's request timeout has passed, and that response needs time.
+const RESPONSE_ALLOWANCE_MS: usize = 1000;
+/// librdkafka refuses a longer timeout.
+const MAX_SOCKET_TIMEOUT_MS: usize = 300_000;
 const ASSIGNMENT: (&str, &str) = ("partition.assignment.strategy", "cooperative-sticky");
 
 /// The properties of one client. Not `Debug`, because values may be secrets.
@@ -55,13 +65,14 @@ impl ClientSettings {
         let mut settings = Self::new(&spec.cluster);
         settings.put_all([PARTITIONER, UNKNOWN_TOPIC_TIMEOUT]);
         settings.layer(&spec.cluster, &spec.properties)?;
+        settings.default_socket_timeout();
         settings.put("client.id", &spec.client_id);
         Ok(settings)
     }
 
     pub(super) fn consumer(spec: &ConsumerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
-        settings.put_all([QUEUED_MESSAGES, QUEUE_BACKOFF, FETCH_WAIT]);
+        settings.put_all([QUEUED_MESSAGES, QUEUE_BACKOFF, FETCH_WAIT, CONSUMER_TIMEOUT]);
         settings.layer(&spec.cluster, &spec.properties)?;
         settings.default_assignment();
         settings.put("client.id", &spec.client_id);
@@ -228,7 +239,7 @@ impl ClientSettings {
 
     fn new(cluster: &ClusterSpec) -> Self {
         let mut config = base_config();
-        config.set_log_level(RDKafkaLogLevel::Info);
+        config.set_log_level(RDKafkaLogLevel::Info).set(KEEP_ALIVE.0, KEEP_ALIVE.1);
         Self { cluster: cluster.name.to_string(), config, secret: Vec::new(), interceptors: Vec::new() }
     }
 
@@ -276,6 +287,16 @@ impl ClientSettings {
     pub(super) fn default_authorities(&mut self, are_missing: impl FnOnce() -> bool) {
         if self.get("ssl.ca.location").or(self.get("ssl.ca.pem")).is_none() && are_missing() {
             self.put("ssl.ca.location", "probe");
+        }
+    }
+
+    /// Makes a produce request end at the request timeout. librdkafka only passes that on to the broker.
+    fn default_socket_timeout(&mut self) {
+        if let Some(request) =
+            self.number("request.timeout.ms").filter(|_| self.get(SOCKET_TIMEOUT).is_none())
+        {
+            let timeout = request.saturating_add(RESPONSE_ALLOWANCE_MS).min(MAX_SOCKET_TIMEOUT_MS);
+            self.put(SOCKET_TIMEOUT, &timeout.to_string());
         }
     }
 

@@ -23,7 +23,7 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(3);
 const LONG_INTERVAL: Duration = Duration::from_secs(20);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(5);
 /// A request that times out closes its connection. This one waits behind fetches, and must not end a fetch
-/// that librdkafka's default `socket.timeout.ms` would have let finish.
+/// that the consumer's `socket.timeout.ms` would have let finish.
 const OFFSETS_TIMEOUT: Duration = Duration::from_secs(60);
 /// A request can wait behind a long poll, which takes several seconds with tiered storage.
 const SILENCE: Duration = Duration::from_secs(10);

@@ -97,3 +97,22 @@ fn a_client_whose_openssl_lacks_authorities_uses_those_of_the_system_unless_it_h
     assert_eq!(location(&[]).as_deref(), Some("probe"));
     assert_eq!(location(&[("ssl.ca.location", "ca.pem")]).as_deref(), Some("ca.pem"));
 }
+
+#[test]
+fn requests_end_at_their_timeout_and_connections_are_kept_alive() {
+    let mock = cluster_with("orders", 1);
+    let producer = |properties: &[(&str, &str)]| {
+        let own = properties.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
+        ClientSettings::producer(&producer_spec(spec(&mock), own.collect())).unwrap()
+    };
+    for (settings, timeout_ms) in [
+        (producer(&[("request.timeout.ms", "10000")]), 11_000),
+        (producer(&[("request.timeout.ms", "900000")]), 300_000),
+        (producer(&[("request.timeout.ms", "10000"), ("socket.timeout.ms", "700")]), 700),
+        (ClientSettings::consumer(&consumer_spec(spec(&mock), "orders", Vec::new())).unwrap(), 30_000),
+        (ClientSettings::admin(&spec(&mock)).unwrap(), 60_000),
+    ] {
+        assert_eq!(settings.value("socket.timeout.ms"), Some(timeout_ms));
+        assert_eq!(settings.value("socket.keepalive.enable"), Some(true));
+    }
+}
