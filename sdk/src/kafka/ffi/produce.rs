@@ -263,6 +263,9 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     /// Stops sending to some of the known partitions. Each call waits for librdkafka's main thread.
     pub(crate) fn pause(&self, topics: impl IntoIterator<Item = (TopicName, Vec<i32>)>) {
         let list = partition_list(topics);
+        if list.count() == 0 {
+            return;
+        }
         // SAFETY: the client and the list are alive during the call.
         let _ = unsafe { sys::rd_kafka_pause_partitions(self.client.native_ptr(), list.ptr()) };
     }

@@ -7,6 +7,7 @@
 mod delivery_reports;
 mod inferred_acks;
 mod linger_thread;
+mod pauses;
 mod poll_thread;
 mod recalled;
 mod rejected_batch;
@@ -33,6 +34,7 @@ pub(super) use self::widening::WideProducer;
 use self::{
     delivery_reports::{Counters, DeliveryReportHandler, ProducerContext},
     linger_thread::LingerThread,
+    pauses::Pauses,
     poll_thread::{CloseSignal, PollThread},
     recalled::RecalledTopics,
     rewind::Rewind,
@@ -148,6 +150,7 @@ impl KafkaProducer {
             stall,
             rewind,
             recalled: RecalledTopics::default(),
+            pauses: Pauses::default(),
         };
         let thread = spawn_detached("zms-producer", move || poll_thread.run())
             .map_err(|error| settings.unusable(&format!("cannot start the poll thread: {error}")))?;

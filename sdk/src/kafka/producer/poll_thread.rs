@@ -9,8 +9,14 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 
 use super::{
-    Native, delivery_reports::DeliveryReportHandler, inferred_acks::awaits_next_report,
-    linger_thread::LingerThread, recalled::RecalledTopics, rewind::Rewind, stall::StallGuard,
+    Native,
+    delivery_reports::DeliveryReportHandler,
+    inferred_acks::awaits_next_report,
+    linger_thread::LingerThread,
+    pauses::{Pauses, Reason},
+    recalled::RecalledTopics,
+    rewind::Rewind,
+    stall::StallGuard,
 };
 use crate::{
     engine::staging::{self, ReportRate, Staging},
@@ -87,6 +93,7 @@ pub(super) struct PollThread {
     /// `None` if batches cannot become smaller, and during the final purge.
     pub(super) rewind: Option<Rewind>,
     pub(super) recalled: RecalledTopics,
+    pub(super) pauses: Pauses,
 }
 
 /// The approximate maximum of reports per poll. One librdkafka event may have more.
@@ -160,11 +167,11 @@ impl PollThread {
             self.poll(left, reports);
         }
         if let Some(rewind) = &self.rewind {
-            rewind.mark(&self.native, reports);
+            rewind.mark(&self.native, &self.pauses, reports);
         }
         let count = reports.len();
         if let Some(stall) = &mut self.stall {
-            stall.on_reports(&self.native, reports);
+            stall.on_reports(&self.native, &self.pauses, reports);
         }
         self.linger_thread.on_reports(reports);
         self.handler.complete(&self.native, reports);
@@ -173,16 +180,12 @@ impl PollThread {
 
     /// Returns the time until the next call, if that is due soon. The stall guard gives way to a rewind.
     fn update_pauses(&mut self, reports: &mut Vec<DeliveryReport>) -> Option<Duration> {
-        let Self { native, rewind, stall, recalled, .. } = self;
-        if let Some(rewind) = rewind
-            && let Some(next) = rewind.update(native, recalled, reports)
-        {
-            if let Some(stall) = stall {
-                stall.resume(native, |topic| rewind.has_paused(topic) || recalled.contains(topic));
-            }
+        let Self { native, rewind, stall, pauses, .. } = self;
+        if let Some(next) = rewind.as_mut().and_then(|rewind| rewind.update(native, pauses, reports)) {
+            pauses.resume(native, Reason::Stalled, |_| true);
             return Some(next);
         }
-        stall.as_mut()?.update(native, recalled)
+        stall.as_mut()?.update(native, pauses)
     }
 
     fn poll(&self, timeout: Duration, reports: &mut Vec<DeliveryReport>) {
@@ -194,8 +197,8 @@ impl PollThread {
     }
 
     fn withhold_recalled(&mut self, reports: &mut Vec<DeliveryReport>) {
-        if self.recalled.is_due(&self.native) {
-            self.recalled.update(&self.native);
+        if self.recalled.is_due(&self.native, &self.pauses) {
+            self.recalled.update(&self.native, &mut self.pauses);
             self.native.purge_recalled(reports);
         }
     }
@@ -219,7 +222,7 @@ impl PollThread {
         self.handler.purge_cause = None;
         if let Some(mut rewind) = self.rewind.take() {
             self.native.purge();
-            rewind.end(&self.native, &self.recalled, reports);
+            rewind.end(&self.native, &mut self.pauses, reports);
         }
         while self.outstanding() {
             self.native.purge();

@@ -6,7 +6,6 @@
 //! delivered the records of the other topics.
 
 use std::{
-    collections::{BTreeSet, HashMap},
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
@@ -17,7 +16,10 @@ use std::{
 use parking_lot::{Condvar, Mutex};
 use zms_core::metadata::name::TopicName;
 
-use super::{Native, recalled::RecalledTopics};
+use super::{
+    Native,
+    pauses::{Pauses, Reason},
+};
 use crate::{
     engine::{FailureKind, OversizedBatch},
     kafka::{
@@ -58,29 +60,28 @@ impl Interceptor for PauseRequests {
 pub(super) struct Rewind {
     pub(super) requests: Arc<PauseRequests>,
     keeps_order: bool,
-    paused: HashMap<TopicName, BTreeSet<i32>>,
     /// Set while topics are paused.
     deadline: Option<Instant>,
 }
 
 impl Rewind {
     pub(super) fn new(keeps_order: bool) -> Self {
-        Self { requests: Arc::default(), keeps_order, paused: HashMap::new(), deadline: None }
+        Self { requests: Arc::default(), keeps_order, deadline: None }
     }
 
     /// Takes the next step. Returns the time until the next call while topics are paused.
     pub(super) fn update(
         &mut self,
         native: &Native,
-        recalled: &RecalledTopics,
+        pauses: &mut Pauses,
         reports: &mut Vec<DeliveryReport>,
     ) -> Option<Duration> {
-        self.pause(native);
+        self.pause(native, pauses);
         let deadline = self.deadline?;
         let topics = native.enqueued_topics();
-        if Instant::now() >= deadline || !topics.iter().any(|topic| self.paused.contains_key(topic)) {
-            self.end(native, recalled, reports);
-        } else if !topics.iter().all(|topic| self.paused.contains_key(topic)) {
+        if Instant::now() >= deadline || !topics.iter().any(|topic| is_rewound(pauses, topic)) {
+            self.end(native, pauses, reports);
+        } else if !topics.iter().all(|topic| is_rewound(pauses, topic)) {
             ffi::flush_slice(native.client(), INTERVAL);
         } else if self.purge(native) {
             // Its reports must be served before the end, to be told from those of another purge.
@@ -90,28 +91,21 @@ impl Rewind {
     }
 
     /// Resumes the topics, and returns their blocks that have waited.
-    pub(super) fn end(
-        &mut self,
-        native: &Native,
-        recalled: &RecalledTopics,
-        reports: &mut Vec<DeliveryReport>,
-    ) {
+    pub(super) fn end(&mut self, native: &Native, pauses: &mut Pauses, reports: &mut Vec<DeliveryReport>) {
         if self.deadline.take().is_some() {
-            native.end_deferral(reports, |topic| self.paused.contains_key(topic));
-            self.mark(native, reports);
-            let topics = self.paused.drain().filter(|(topic, _)| !recalled.contains(topic));
-            native.resume(topics.map(|(topic, partitions)| (topic, partitions.into_iter().collect())));
+            native.end_deferral(reports, |topic| is_rewound(pauses, topic));
+            self.mark(native, pauses, reports);
+            pauses.resume(native, Reason::Oversized, |_| true);
         }
     }
 
     /// Marks the reports of oversized batches, and those of the records that were purged behind them.
-    pub(super) fn mark(&self, native: &Native, reports: &mut [DeliveryReport]) {
+    pub(super) fn mark(&self, native: &Native, pauses: &Pauses, reports: &mut [DeliveryReport]) {
         let size = |it: &DeliveryReport| {
             Some(native.block_of(it.record())?.records().get(it.record().index()).size())
         };
-        let is_paused = |it: &DeliveryReport| {
-            native.topic_of(it.record()).is_some_and(|it| self.paused.contains_key(&it))
-        };
+        let is_paused =
+            |it: &DeliveryReport| native.topic_of(it.record()).is_some_and(|it| is_rewound(pauses, &it));
         for batch in reports.chunk_by_mut(|_, next| next.continues_batch) {
             let bytes = match batch[0].error {
                 error if batch.len() > 1 && is_too_large(error) => Some(batch.iter().filter_map(size).sum()),
@@ -125,10 +119,6 @@ impl Rewind {
         }
     }
 
-    pub(super) fn has_paused(&self, topic: &TopicName) -> bool {
-        self.paused.contains_key(topic)
-    }
-
     fn purge(&self, native: &Native) -> bool {
         self.requests.is_purging.store(true, SeqCst);
         let none_waits = self.requests.waiting.lock().is_empty();
@@ -137,21 +127,23 @@ impl Rewind {
         is_purged
     }
 
-    fn pause(&mut self, native: &Native) {
+    fn pause(&mut self, native: &Native, pauses: &mut Pauses) {
         let requests = self.requests.waiting.lock().clone();
         for request @ (record, partition) in requests {
             if let Some(topic) = native.topic_of(record) {
                 native.begin_deferral();
                 self.deadline.get_or_insert_with(|| Instant::now() + TIMEOUT);
-                let paused = self.paused.entry(topic.clone()).or_default();
-                let further =
-                    native.known_partitions(&topic).chain([partition]).filter(|it| paused.insert(*it));
-                native.pause([(topic, further.collect())]);
+                let partitions = native.known_partitions(&topic).chain([partition]).collect();
+                pauses.pause(native, Reason::Oversized, vec![(topic, partitions)]);
             }
             self.requests.waiting.lock().retain(|it| *it != request);
             self.requests.served.notify_all();
         }
     }
+}
+
+fn is_rewound(pauses: &Pauses, topic: &TopicName) -> bool {
+    pauses.of(Reason::Oversized, topic).is_some()
 }
 
 fn is_too_large(error: Option<ErrorCode>) -> bool {

@@ -15,7 +15,10 @@ use std::{
 
 use zms_core::metadata::name::TopicName;
 
-use super::{Native, recalled::RecalledTopics};
+use super::{
+    Native,
+    pauses::{Pauses, Reason},
+};
 use crate::kafka::ffi::{DeliveryReport, OldestBlock};
 
 /// How long a request must have had no response, and the oldest record no report after `linger.ms`.
@@ -36,22 +39,21 @@ pub(super) struct StallGuard {
     oldest: Option<(OldestBlock, Instant)>,
     /// The time of each partition's last report since the oldest block was first found unchanged.
     reported: Option<HashMap<(TopicName, i32), Instant>>,
-    paused: HashMap<TopicName, Vec<i32>>,
     next_check: Instant,
 }
 
 impl StallGuard {
     pub(super) fn new(linger: Duration) -> Self {
-        Self { linger, oldest: None, reported: None, paused: HashMap::new(), next_check: Instant::now() }
+        Self { linger, oldest: None, reported: None, next_check: Instant::now() }
     }
 
     /// Notes reports that have not been released yet.
-    pub(super) fn on_reports(&mut self, native: &Native, reports: &[DeliveryReport]) {
+    pub(super) fn on_reports(&mut self, native: &Native, pauses: &Pauses, reports: &[DeliveryReport]) {
         let Some(reported) = &mut self.reported else { return };
         let now = Instant::now();
         for report in reports.iter().filter(|report| !report.continues_batch) {
             let Some(topic) = native.topic_of(report.record()) else { continue };
-            if self.paused.get(&topic).is_some_and(|paused| paused.contains(&report.partition)) {
+            if pauses.of(Reason::Stalled, &topic).is_some_and(|paused| paused.contains(&report.partition)) {
                 self.next_check = now;
             }
             reported.insert((topic, report.partition), now);
@@ -59,27 +61,22 @@ impl StallGuard {
     }
 
     /// Pauses or resumes partitions if that is due. Returns the time until the next call, during a stall.
-    pub(super) fn update(&mut self, native: &Native, recalled: &RecalledTopics) -> Option<Duration> {
+    pub(super) fn update(&mut self, native: &Native, pauses: &mut Pauses) -> Option<Duration> {
         let now = Instant::now();
         if now >= self.next_check {
-            let wait = if self.paused.is_empty() {
-                self.pause(native, now)
-            } else {
-                native.resume(self.paused.drain().filter(|(topic, _)| !recalled.contains(topic)));
+            let wait = if pauses.has_any(Reason::Stalled) {
+                pauses.resume(native, Reason::Stalled, |_| true);
                 RESUMED
+            } else {
+                self.pause(native, pauses, now)
             };
             self.next_check = Instant::now() + wait;
         }
         self.reported.as_ref().map(|_| self.next_check.saturating_duration_since(now))
     }
 
-    /// Ends the pause of every topic except those that must `stay` paused.
-    pub(super) fn resume(&mut self, native: &Native, stay: impl Fn(&TopicName) -> bool) {
-        native.resume(self.paused.extract_if(|topic, _| !stay(topic)));
-    }
-
     /// Returns the time until the next check.
-    fn pause(&mut self, native: &Native, now: Instant) -> Duration {
+    fn pause(&mut self, native: &Native, pauses: &mut Pauses, now: Instant) -> Duration {
         let oldest = native.oldest_block();
         let Some((_, since)) = self.oldest.filter(|(known, _)| Some(*known) == oldest) else {
             self.oldest = oldest.map(|block| (block, now));
@@ -92,12 +89,13 @@ impl StallGuard {
             return MIN_PAUSE;
         }
         reported.retain(|_, at| at.elapsed() < STALL);
+        let mut stalled = Vec::new();
         for (topic, _) in native.backlog().into_iter().filter(|(_, awaited)| *awaited > MAX_IN_FLIGHT) {
             let is_silent = |partition: &i32| !reported.contains_key(&(topic.clone(), *partition));
             let silent = native.known_partitions(&topic).filter(is_silent).collect();
-            self.paused.insert(topic, silent);
+            stalled.push((topic, silent));
         }
-        native.pause(self.paused.clone());
+        pauses.pause(native, Reason::Stalled, stalled);
         (now.elapsed() * PAUSE_PER_COST).clamp(MIN_PAUSE, MAX_PAUSE)
     }
 }
