@@ -82,6 +82,13 @@ impl Blocks {
         enqueued.map(|(_, entry)| entry.topic.clone()).collect()
     }
 
+    /// Counts the unreleased records of the blocks that are not deferred.
+    pub(super) fn enqueued_records(&self) -> usize {
+        let deferred: HashSet<_> = self.deferred.iter().flatten().map(|it| &it.number).collect();
+        let enqueued = self.entries.iter().filter(|(number, _)| !deferred.contains(number));
+        enqueued.map(|(_, entry)| entry.left as usize).sum()
+    }
+
     pub(super) fn newest(&self) -> usize {
         self.last_number
     }

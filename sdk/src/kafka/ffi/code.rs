@@ -29,6 +29,7 @@ impl ErrorCode {
     pub(crate) const INVALID_GROUP_ID: Self = Self(Known::InvalidGroupId as i32);
     pub(crate) const INVALID_REQUEST: Self = Self(Known::InvalidRequest as i32);
     pub(crate) const INVALID_TOPIC: Self = Self(Known::InvalidTopic as i32);
+    pub(crate) const MESSAGE_TIMED_OUT: Self = Self(Known::MessageTimedOut as i32);
     pub(crate) const NOT_COORDINATOR: Self = Self(Known::NotCoordinator as i32);
     pub(crate) const NO_ENT: Self = Self(Known::NoEnt as i32);
     pub(crate) const NO_ERROR: Self = Self(Known::NoError as i32);

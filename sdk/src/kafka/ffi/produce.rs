@@ -39,7 +39,7 @@ use super::{
 use crate::engine::{BlockRecords, OversizedBatch, RecordBlock};
 
 /// Identifies a record among those that a client has: its block's number, and its index in the block.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct RecordId(usize);
 
 impl RecordId {
@@ -71,6 +71,11 @@ pub(crate) struct DeliveryReport {
     /// `None` if the record was acknowledged.
     pub(crate) error: Option<ErrorCode>,
     pub(crate) persistence: Persistence,
+    /// Whether the record itself was in a request that the broker may have stored. `persistence` also doubts
+    /// the other records that the client had then.
+    pub(crate) was_unanswered: bool,
+    /// How long librdkafka has had a record that has failed.
+    age_ms: u32,
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) timestamp_ms: Option<i64>,
@@ -85,6 +90,10 @@ pub(crate) struct DeliveryReport {
 impl DeliveryReport {
     pub(crate) fn record(&self) -> RecordId {
         self.record
+    }
+
+    pub(crate) fn age(&self) -> Duration {
+        Duration::from_millis(self.age_ms.into())
     }
 
     /// Returns whether librdkafka takes the record for stored only because a later request has succeeded.
@@ -110,6 +119,8 @@ impl From<Rejected> for DeliveryReport {
             record,
             error: Some(code),
             persistence: Persistence::Never,
+            was_unanswered: false,
+            age_ms: 0,
             partition: -1,
             offset: -1,
             timestamp_ms: None,
@@ -216,6 +227,31 @@ impl<C: ThrottleHandler + PartitionerContext> NativeProducer<C> {
     /// Returns the topics of the records in librdkafka, without the recalled ones.
     pub(crate) fn enqueued_topics(&self) -> HashSet<TopicName> {
         self.blocks.lock().enqueued_topics()
+    }
+
+    /// Counts the records that librdkafka has, or whose reports have not been released.
+    pub(crate) fn enqueued_records(&self) -> usize {
+        self.blocks.lock().enqueued_records()
+    }
+
+    /// Passes a purged record to librdkafka again, for the same partition. Its report must not be released
+    /// if this succeeds.
+    pub(crate) fn enqueue_again(&self, report: &DeliveryReport) -> Result<(), ErrorCode> {
+        let number = report.record.block();
+        let entry = self.blocks.lock().get(number).map(|entry| (entry.topic.clone(), entry.block.clone()));
+        let (topic, block) = entry.filter(|(_, block)| !block.is_recalled()).ok_or(ErrorCode::PURGE_QUEUE)?;
+        let rejected =
+            self.enqueue(&topic, number, block.records(), Some(&[(report.record.index(), report.partition)]));
+        rejected.first().map_or(Ok(()), |(_, code)| Err(*code))
+    }
+
+    /// Returns when a produce request last timed out without a response.
+    pub(crate) fn last_request_timeout(&self) -> Option<Instant> {
+        self.transmissions.last_timeout()
+    }
+
+    pub(crate) fn forget_request_timeout(&self) {
+        self.transmissions.forget_timeout();
     }
 
     /// Enqueues or purges the blocks that have waited, and appends the reports of the records that fail.
@@ -481,10 +517,13 @@ fn read_reports(
         if into.len() == first {
             into.reserve(event.messages());
         }
+        let age = message.error().and_then(|_| message.age()).unwrap_or_default();
         into.push(DeliveryReport {
             record,
             error: message.error(),
             persistence: transmissions.persistence(message),
+            was_unanswered: message.error().is_some() && message.persistence() != Persistence::Never,
+            age_ms: u32::try_from(age.as_millis()).unwrap_or(u32::MAX),
             partition: message.partition(),
             offset: message.offset(),
             timestamp_ms: message.timestamp_ms(),

@@ -46,6 +46,8 @@ struct State {
     doubts: VecDeque<Instant>,
     /// The last entry that had to make room in `doubts`.
     forgotten: Option<Instant>,
+    /// When a request last timed out after it had been transmitted.
+    timed_out_at: Option<Instant>,
 }
 
 impl Transmissions {
@@ -68,6 +70,14 @@ impl Transmissions {
 
     pub(super) fn oldest_in_flight(&self) -> Option<Instant> {
         self.state.lock().in_flight.values().filter_map(VecDeque::front).min().copied()
+    }
+
+    pub(super) fn last_timeout(&self) -> Option<Instant> {
+        self.state.lock().timed_out_at
+    }
+
+    pub(super) fn forget_timeout(&self) {
+        self.state.lock().timed_out_at = None;
     }
 
     fn is_in_doubt(&self, report: MessageRef<'_>) -> bool {
@@ -135,6 +145,9 @@ impl Interceptor for Transmissions {
             state.forgotten = state.doubts.pop_front();
         }
         let now = Instant::now();
+        if error == ErrorCode::OPERATION_TIMED_OUT {
+            state.timed_out_at = Some(now);
+        }
         state.doubts.push_back(now);
         LAST_ENDED.set(Some(now));
     }

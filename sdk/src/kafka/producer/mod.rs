@@ -11,6 +11,7 @@ mod pauses;
 mod poll_thread;
 mod recalled;
 mod rejected_batch;
+mod renewal;
 mod rewind;
 mod size_limit;
 mod stall;
@@ -37,6 +38,7 @@ use self::{
     pauses::Pauses,
     poll_thread::{CloseSignal, PollThread},
     recalled::RecalledTopics,
+    renewal::Renewal,
     rewind::Rewind,
     size_limit::SizeLimit,
     stall::StallGuard,
@@ -108,6 +110,8 @@ impl KafkaProducer {
         }
         let linger =
             settings.value("linger.ms").and_then(|ms: f64| Duration::try_from_secs_f64(ms / 1e3).ok());
+        let delivery_timeout =
+            settings.value("message.timeout.ms").filter(|ms| *ms > 0).map(Duration::from_millis);
         let is_idempotent = settings.value("enable.idempotence") == Some(true);
         let stall = is_idempotent.then(|| StallGuard::new(linger.unwrap_or_default()));
         // Below this, batches are also too small for a rotation of partitions.
@@ -149,6 +153,7 @@ impl KafkaProducer {
             rate: linger.map(|linger| ReportRate::new(linger, Instant::now())),
             stall,
             rewind,
+            renewal: delivery_timeout.map(Renewal::new),
             recalled: RecalledTopics::default(),
             pauses: Pauses::default(),
         };

@@ -17,6 +17,8 @@ pub(super) enum Reason {
     Oversized,
     /// All records of its topic have been taken back.
     Recalled,
+    /// The client's requests time out with their oldest records.
+    Expiring,
 }
 
 /// Partitions by topic.

@@ -15,6 +15,7 @@ use super::{
     linger_thread::LingerThread,
     pauses::{Pauses, Reason},
     recalled::RecalledTopics,
+    renewal::Renewal,
     rewind::Rewind,
     stall::StallGuard,
 };
@@ -31,6 +32,8 @@ const IDLE_POLL_TIMEOUT: Duration = Duration::from_secs(1);
 const POLLS_UNTIL_IDLE: u32 = 20;
 /// The longest wait for the report that follows an inferred acknowledgement. Recalled records have none.
 const NEXT_REPORT_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout of one poll for the reports of a purge, which are usually ready.
+const COLLECT_TIMEOUT: Duration = Duration::from_millis(1);
 /// The timeout of one poll while closing.
 const CLOSE_SLICE: Duration = Duration::from_millis(20);
 
@@ -92,6 +95,8 @@ pub(super) struct PollThread {
     pub(super) stall: Option<StallGuard>,
     /// `None` if batches cannot become smaller, and during the final purge.
     pub(super) rewind: Option<Rewind>,
+    /// `None` without a delivery timeout.
+    pub(super) renewal: Option<Renewal>,
     pub(super) recalled: RecalledTopics,
     pub(super) pauses: Pauses,
 }
@@ -158,6 +163,7 @@ impl PollThread {
     fn serve(&mut self, timeout: Duration, reports: &mut Vec<DeliveryReport>) -> usize {
         self.withhold_recalled(reports);
         let next_update = self.update_pauses(reports);
+        let timeout = if reports.is_empty() { timeout } else { Duration::ZERO };
         self.poll(next_update.map_or(timeout, |it| it.min(timeout)), reports);
         let mut waiting_since = None;
         while awaits_next_report(&self.native, reports)
@@ -169,6 +175,9 @@ impl PollThread {
         if let Some(rewind) = &self.rewind {
             rewind.mark(&self.native, &self.pauses, reports);
         }
+        if let Some(renewal) = &mut self.renewal {
+            renewal.on_reports(reports);
+        }
         let count = reports.len();
         if let Some(stall) = &mut self.stall {
             stall.on_reports(&self.native, &self.pauses, reports);
@@ -178,22 +187,24 @@ impl PollThread {
         count
     }
 
-    /// Returns the time until the next call, if that is due soon. The stall guard gives way to a rewind.
+    /// Returns the time until the next call, if that is due soon. A rewind takes precedence over a renewal, and
+    /// both over the stall guard.
     fn update_pauses(&mut self, reports: &mut Vec<DeliveryReport>) -> Option<Duration> {
-        let Self { native, rewind, stall, pauses, .. } = self;
+        let Self { native, handler, rewind, renewal, stall, pauses, .. } = self;
         if let Some(next) = rewind.as_mut().and_then(|rewind| rewind.update(native, pauses, reports)) {
             pauses.resume(native, Reason::Stalled, |_| true);
+            if let Some(renewal) = renewal {
+                renewal.give_way(native, pauses);
+            }
             return Some(next);
         }
-        stall.as_mut()?.update(native, pauses)
+        let collect = |reports: &mut Vec<_>| poll(native, handler, (COLLECT_TIMEOUT, usize::MAX), reports);
+        let next = renewal.as_mut().and_then(|renewal| renewal.update(native, pauses, reports, collect));
+        next.or_else(|| stall.as_mut()?.update(native, pauses))
     }
 
     fn poll(&self, timeout: Duration, reports: &mut Vec<DeliveryReport>) {
-        let recalled = self.native.serve(timeout, reports.len() + BATCH_SIZE, reports, |error| {
-            self.handler.log.error(error);
-            self.handler.monitor.record(error);
-        });
-        self.handler.counters.outstanding.fetch_sub(recalled, Ordering::SeqCst);
+        poll(&self.native, &self.handler, (timeout, reports.len() + BATCH_SIZE), reports);
     }
 
     fn withhold_recalled(&mut self, reports: &mut Vec<DeliveryReport>) {
@@ -224,6 +235,9 @@ impl PollThread {
             self.native.purge();
             rewind.end(&self.native, &mut self.pauses, reports);
         }
+        if let Some(renewal) = &mut self.renewal {
+            renewal.close(&self.native, &mut self.pauses, reports);
+        }
         while self.outstanding() {
             self.native.purge();
             self.serve(CLOSE_SLICE, reports);
@@ -233,6 +247,20 @@ impl PollThread {
     fn outstanding(&self) -> bool {
         self.handler.counters.outstanding.load(Ordering::SeqCst) > 0
     }
+}
+
+/// Waits up to `timeout` for an event, and serves those that are ready until there are about `max` reports.
+fn poll(
+    native: &Native,
+    handler: &DeliveryReportHandler,
+    (timeout, max): (Duration, usize),
+    reports: &mut Vec<DeliveryReport>,
+) {
+    let recalled = native.serve(timeout, max, reports, |error| {
+        handler.log.error(error);
+        handler.monitor.record(error);
+    });
+    handler.counters.outstanding.fetch_sub(recalled, Ordering::SeqCst);
 }
 
 impl Drop for PollThread {
