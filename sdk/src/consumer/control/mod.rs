@@ -4,7 +4,6 @@ pub(crate) mod combine;
 pub(crate) mod context;
 pub(crate) mod failure_topics;
 pub(crate) mod health_monitor;
-pub(crate) mod health_report;
 pub(crate) mod inspect;
 pub(crate) mod migration_status;
 pub(crate) mod retry_health;

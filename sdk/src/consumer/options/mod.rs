@@ -24,14 +24,21 @@ use zms_core::{
 };
 
 use self::{mode::ModeOptions, ordering::Ordering};
-use super::{
-    handler::{assignment::AssignmentCallback, dead_letter::DeadLetterSink, retry_policy::RetryPolicy},
-    partition::standstill::StandstillLimit,
+use super::handler::{
+    assignment::AssignmentCallback, dead_letter::DeadLetterSink, retry_policy::RetryPolicy,
 };
 use crate::engine::prefetch_budget::DEFAULT_BUFFER_BYTES;
 
 /// librdkafka's default of `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
+
+/// How long a partition may stand still before the health reports it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct StandstillLimit {
+    pub(crate) stuck_after: Duration,
+    /// How long the subscription's settings make a fetched message wait.
+    pub(crate) planned_wait: Duration,
+}
 
 /// The properties that the SDK sets itself, including aliases, with advice. They are rejected rather than silently
 /// ignored.

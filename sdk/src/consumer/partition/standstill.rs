@@ -3,19 +3,14 @@
 use std::time::{Duration, Instant, SystemTime};
 
 use super::assigned::PartitionState;
-use crate::{consumer::status::inspection::PauseReason, engine::FetchObstacle};
+use crate::{
+    consumer::{options::StandstillLimit, status::inspection::PauseReason},
+    engine::FetchObstacle,
+};
 
 /// A shorter `stuck_after` would report the ordinary waits for a fetch, a turn or a new leader.
 const MIN_LIMIT: Duration = Duration::from_secs(10);
 pub(crate) const THROTTLED: &str = "a quota of the brokers throttles the consumer";
-
-/// How long a partition may stand still before the health reports it.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct StandstillLimit {
-    pub(crate) stuck_after: Duration,
-    /// How long the subscription's settings make a fetched message wait.
-    pub(crate) planned_wait: Duration,
-}
 
 /// A period in which a partition should have advanced, and has stayed at one position.
 #[derive(Debug, Clone, Copy)]

@@ -1,6 +1,7 @@
 //! The subscription builder.
 
 mod external;
+mod health_report;
 mod retry_reader;
 #[cfg(feature = "tower")]
 mod service;

@@ -7,7 +7,7 @@ use zms_core::{migration::failover::ClientReport, routing::route::GroupRoute};
 
 use super::retry_reader::RetryReader;
 use crate::consumer::{
-    control::{context::SubscriptionContext, failure_topics::FailureTopics, health_report},
+    control::{context::SubscriptionContext, failure_topics::FailureTopics},
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{GroupBinding, GroupClaim, SubscriptionControl},
     options::{Options, client_spec::consumer_spec, mode::Mode, ordering::Ordering},
@@ -77,7 +77,7 @@ pub(super) fn start(
         prepared.spawn()?;
     }
     for (index, writer) in writers.into_iter().enumerate().filter_map(|(index, it)| Some((index, it?))) {
-        health_report::publish(control.clone(), index, writer);
+        super::health_report::publish(control.clone(), index, writer);
     }
     failure_topics.watch(&control.0[0], is_member);
     Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))

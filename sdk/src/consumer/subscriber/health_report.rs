@@ -9,9 +9,9 @@ use std::{
 use serde::Serialize;
 use zms_core::consumer::member_health::{MemberHealth, MemberProblem};
 
-use super::context::SubscriptionContext;
 use crate::{
     consumer::{
+        control::context::SubscriptionContext,
         group_binding::SubscriptionControl,
         partition::{assigned::PartitionState, standstill::THROTTLED},
         status::{
@@ -30,7 +30,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_WRITE_INTERVAL: Duration = Duration::from_secs(16);
 
 /// Publishes the health of the subscription's topic at `index` until the subscription stops.
-pub(crate) fn publish(control: SubscriptionControl, index: usize, writer: Arc<dyn MigrationWriter>) {
+pub(super) fn publish(control: SubscriptionControl, index: usize, writer: Arc<dyn MigrationWriter>) {
     crate::util::runtime::background().spawn(async move {
         let context = &control.0[index];
         let mut reporter = Reporter::default();
