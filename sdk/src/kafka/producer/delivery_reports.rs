@@ -13,7 +13,11 @@ use parking_lot::Mutex;
 use rdkafka::{ClientContext, config::RDKafkaLogLevel};
 use zms_core::metadata::name::TopicName;
 
-use super::{Native, inferred_acks::LastWrites, rejected_batch::mark_retryable};
+use super::{
+    Native,
+    inferred_acks::LastWrites,
+    rejected_batch::{is_partition_gone, mark_retryable},
+};
 use crate::{
     engine::{EngineError, FailureKind, Outcome, RecordBlock},
     kafka::{
@@ -152,11 +156,16 @@ impl DeliveryReportHandler {
         } else {
             self.explain(code)
         };
-        if report.persistence != Persistence::Never {
+        let has_lost_partition = is_partition_gone(code);
+        if has_lost_partition {
+            error.kind = FailureKind::UnknownTopic;
+        }
+        if report.persistence != Persistence::Never || has_lost_partition {
             if let Some(reason) = report.retry_reason {
                 error = failure(error.kind, format!("{reason}: {error}"));
             }
-            return Outcome::Unknown(error);
+            let is_in_doubt = report.persistence != Persistence::Never;
+            return if is_in_doubt { Outcome::Unknown(error) } else { Outcome::NotSent(error) };
         }
         // The topic may be fenced here and live on another cluster.
         let is_returned =

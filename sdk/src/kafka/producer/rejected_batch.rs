@@ -34,6 +34,11 @@ pub(super) fn mark_retryable(native: &Native, reports: &mut [DeliveryReport]) {
     }
 }
 
+/// Returns whether librdkafka has removed a record's partition, as it does when the topic seems to be gone.
+pub(super) fn is_partition_gone(code: ErrorCode) -> bool {
+    matches!(code.known(), Some(Code::UnknownPartition | Code::BrokerDestroy))
+}
+
 /// The properties of a record that a broker validates.
 #[derive(Debug, Clone, Copy)]
 struct RecordSummary {

@@ -12,7 +12,10 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
 use super::route_swap::{Cutover, CutoverState};
-use crate::producer::pipeline::{DenialRetry, HoldReason, TopicPipeline};
+use crate::{
+    engine::FailureKind,
+    producer::pipeline::{DenialRetry, HoldReason, TopicPipeline},
+};
 
 /// How long to wait for the registry before new records are sent to the same cluster again. A registry outage must not
 /// stop sending, and one oversized record must not block the others.
@@ -74,16 +77,21 @@ async fn retry_oversized(cutover: &Cutover, state: &mut CutoverState, is_route_c
     true
 }
 
-/// Sends the records that the current cluster has denied once more, with fresh metadata. Returns whether their outcome is
-/// still open.
+/// Sends the records that the current cluster has denied, or has no topic or partition for, once more with fresh
+/// metadata. Returns whether their outcome is still open.
 async fn retry_denied(pipeline: &Arc<TopicPipeline>) -> bool {
     let Some(active) = pipeline.active_owned() else { return false };
     match pipeline.prepare_denial_retry(&active) {
         DenialRetry::Later => true,
-        DenialRetry::Now if pipeline.fetch_metadata(&active.binding.lease).await.is_ok() => {
-            pipeline.release().await;
-            true
-        }
-        DenialRetry::Now | DenialRetry::No => false,
+        DenialRetry::Now => match pipeline.fetch_metadata(&active.binding.lease).await {
+            Ok(()) => {
+                pipeline.release().await;
+                true
+            }
+            Err(error) if error.kind == FailureKind::UnknownTopic => active.may_have_stale_metadata(),
+            // Without a response, nothing confirms the refusal. The records wait until their deadlines.
+            Err(error) => matches!(error.kind, FailureKind::Unreachable | FailureKind::QueueFull),
+        },
+        DenialRetry::No => false,
     }
 }

@@ -35,7 +35,7 @@ use super::{
     undelivered::{InFlightCount, UndeliveredRecord},
 };
 use crate::{
-    engine::{BlockRecords, Outcome, OversizedBatch, RecordBlock},
+    engine::{BlockRecords, FailureKind, Outcome, OversizedBatch, RecordBlock},
     message::Receipt,
     producer::buffer::BufferPermit,
 };
@@ -118,7 +118,12 @@ impl InFlightBlock {
         // The brokers may have rejected it because the topic has moved.
         let rejection = match outcome {
             Outcome::Returned(error, _) => Some(error),
-            Outcome::NotSent(error) => Some(error).filter(|error| error.is_refusal_of_topic()),
+            Outcome::NotSent(error) => Some(error).filter(|error| error.kind.is_refusal_of_topic()),
+            Outcome::Unknown(error) if error.kind == FailureKind::UnknownTopic => {
+                let Some(unqueued) = failed.try_requeue_in_doubt(error) else { return };
+                failed = unqueued;
+                None
+            }
             Outcome::Delivered { .. } | Outcome::Unknown(_) => None,
         };
         if let Some(error) = rejection {

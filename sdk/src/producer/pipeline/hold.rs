@@ -124,7 +124,7 @@ impl HoldState {
         {
             return Some(record);
         }
-        if attempt.is_denial() || attempt.oversized.is_some() {
+        if attempt.error.is_refusal_of_topic() || attempt.oversized.is_some() {
             self.retries.refused_by = Some(attempt.cluster.clone());
         }
         if matches!(self.reason, HoldReason::Open | HoldReason::Switching(_) | HoldReason::ClientFailed) {

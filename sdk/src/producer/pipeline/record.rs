@@ -80,15 +80,20 @@ pub(super) struct PreviousAttempt {
     pub(super) error: EngineError,
     /// Whether that cluster may have persisted the record.
     pub(super) is_in_doubt: bool,
-    /// Whether the client's metadata was refreshed after a denial. If so, the next denial comes from the brokers.
+    /// Whether the client's metadata was refreshed after a refusal. If so, the next one comes from the brokers.
     pub(super) is_refreshed: bool,
     /// Set if the record has come back only because of the size of a batch.
     pub(super) oversized: Option<OversizedBatch>,
 }
 
 impl PreviousAttempt {
-    pub(super) fn is_denial(&self) -> bool {
-        self.error.kind == FailureKind::Denied
+    /// Returns whether the client may have refused the record only because of its metadata.
+    pub(super) fn needs_metadata(&self) -> bool {
+        !self.is_in_doubt && self.error.kind.is_refusal_of_topic() || self.is_of_missing_topic()
+    }
+
+    pub(super) fn is_of_missing_topic(&self) -> bool {
+        self.error.kind == FailureKind::UnknownTopic && self.error.is_refusal_of_topic()
     }
 }
 

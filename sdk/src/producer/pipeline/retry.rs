@@ -31,7 +31,7 @@ pub(crate) trait RejectionListener: Send + Sync {
     fn on_rejected(self: Arc<Self>);
 }
 
-/// Whether records that were denied by the current cluster are to be sent once more.
+/// Whether records that the current cluster has denied, or has no topic or partition for, are sent once more.
 pub(crate) enum DenialRetry {
     /// There are none, or their retry was denied too.
     No,
@@ -46,7 +46,7 @@ pub(crate) enum DenialRetry {
 pub(super) struct RetryQueue {
     pub(super) records: HoldQueue<PendingRecord>,
     pub(super) recalled: RecalledQueue,
-    /// The cluster that has denied a send, or rejected an oversized batch, since the last release began.
+    /// The cluster that has refused the whole topic, or an oversized batch, since the last release began.
     pub(super) refused_by: Option<ClusterName>,
     /// The last record of each partition that was acknowledged while those of an oversized batch were queued.
     pub(super) acknowledged: HashMap<i32, u64>,
@@ -96,7 +96,9 @@ impl RetryQueue {
         let rejected = self.records.extract_if(|record| {
             let previous = record.context.attempt.previous.as_deref();
             previous.is_some_and(|attempt| {
-                !attempt.is_in_doubt && attempt.oversized.is_none() && attempt.cluster == *cluster
+                (!attempt.is_in_doubt || attempt.is_of_missing_topic())
+                    && attempt.oversized.is_none()
+                    && attempt.cluster == *cluster
             })
         });
         let causes = rejected
@@ -114,14 +116,16 @@ impl RetryQueue {
         self.confirmed.take_if(|known| known.kind.is_refusal_of_topic());
     }
 
-    /// Marks the records that `cluster` has denied for one retry. Returns `false` if there are none, or if a retry has
-    /// been denied already.
+    /// Marks the records that `cluster` has denied, or whose topic or partition it lacks, for a retry with new
+    /// metadata. Returns `false` if there are none, or if that retry has been refused already.
     pub(super) fn mark_denied_for_retry(&mut self, cluster: &ClusterName) -> bool {
         let (mut has_denials, mut was_retried) = (false, false);
         for attempt in self.records.iter_mut().filter_map(|record| record.context.attempt.previous.as_mut()) {
-            if attempt.is_denial() && attempt.cluster == *cluster {
+            if attempt.needs_metadata() && attempt.cluster == *cluster {
                 has_denials = true;
-                was_retried |= mem::replace(&mut attempt.is_refreshed, true);
+                // librdkafka refuses a topic for some seconds after a broker has called it unknown.
+                was_retried |=
+                    mem::replace(&mut attempt.is_refreshed, true) && !attempt.is_of_missing_topic();
             }
         }
         has_denials && !was_retried

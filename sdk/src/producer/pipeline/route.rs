@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
@@ -107,6 +108,17 @@ impl ActiveRoute {
         }
     }
 
+    /// Notes that the brokers lack the topic, and returns whether that may be a broker which lags behind. A
+    /// topic that has acknowledged sends here gets half of the delivery timeout, so that a deleted one is
+    /// still reported as such.
+    pub(crate) fn may_have_stale_metadata(&self) -> bool {
+        let delivered = self.meter.delivered();
+        let mut missing = self.binding.missing_since.lock();
+        missing.take_if(|(_, delivered_then)| *delivered_then != delivered);
+        let (since, _) = missing.get_or_insert((Instant::now(), delivered));
+        delivered > 0 && self.binding.has_metadata() && since.elapsed() < self.limits.delivery_timeout / 2
+    }
+
     /// Has the client replaced if `error` is fatal.
     pub(super) fn on_error(&self, error: &EngineError) {
         if error.kind == FailureKind::Fatal {
@@ -174,6 +186,8 @@ pub(crate) struct ClientBinding {
     pub(crate) has_topic_id: AtomicBool,
     /// The partition count of the last increase that the client is known to have applied, or 0.
     pub(crate) confirmed_partitions: AtomicUsize,
+    /// Since when the brokers have called the topic unknown, and how many sends had been acknowledged by then.
+    missing_since: Mutex<Option<(Instant, u64)>>,
 }
 
 impl ClientBinding {
@@ -187,6 +201,7 @@ impl ClientBinding {
             has_metadata: AtomicBool::new(false),
             has_topic_id: AtomicBool::new(false),
             confirmed_partitions: AtomicUsize::new(0),
+            missing_since: Mutex::default(),
         }
     }
 

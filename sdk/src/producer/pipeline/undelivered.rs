@@ -39,7 +39,7 @@ impl UndeliveredRecord {
     /// Returns the error for a record that the client did not accept. If an outdated route can explain the
     /// refusal, the record is queued instead.
     pub(super) fn reject(self, error: EngineError) -> Option<(SendContext, SendError)> {
-        let failed = if error.is_refusal_of_topic() { self.try_requeue(&error, None)? } else { self };
+        let failed = if error.kind.is_refusal_of_topic() { self.try_requeue(&error, None)? } else { self };
         let PendingRecord { message, context, .. } = failed.record;
         let active = &failed.count.active;
         let error = if context.attempt.previous.as_ref().is_some_and(|attempt| attempt.is_in_doubt) {
@@ -80,11 +80,37 @@ impl UndeliveredRecord {
                 is_refreshed,
                 oversized,
             }));
+        } else if error.kind == FailureKind::UnknownTopic
+            && previous.as_ref().is_some_and(|it| it.is_of_missing_topic())
+        {
+            // The client still refuses a topic that was reported missing.
         } else if error.kind.is_refusal_of_topic() {
             return Some(self);
         } else if let Some(attempt) = previous {
             attempt.oversized = oversized;
         }
+        self.requeue()
+    }
+
+    /// Like [`try_requeue`](Self::try_requeue), for a record whose topic has vanished after an attempt without
+    /// a definite result. That attempt was usually refused for the same reason, which the client does not say.
+    pub(super) fn try_requeue_in_doubt(mut self, error: &EngineError) -> Option<Self> {
+        let previous = &mut self.record.context.attempt.previous;
+        if previous.as_ref().is_some_and(|attempt| attempt.is_in_doubt) {
+            return Some(self);
+        }
+        let (cluster, error) = (self.count.active.cluster().clone(), error.clone());
+        *previous = Some(Box::new(PreviousAttempt {
+            cluster,
+            error,
+            is_in_doubt: true,
+            is_refreshed: false,
+            oversized: None,
+        }));
+        self.requeue()
+    }
+
+    fn requeue(mut self) -> Option<Self> {
         if let Some(pipeline) = self.count.active.pipeline.upgrade() {
             self.record = pipeline.requeue_rejected(self.record)?;
         }

@@ -102,9 +102,12 @@ impl TopicPipeline {
             let EngineError { kind, reason } = explain_rejection(route, &attempt.error, message.size());
             let (topic, cluster, partition) =
                 (self.name.clone(), route.cluster.name.clone(), message.partition);
-            let message = message.into();
-            FailedSends::new(self)
-                .push((context, SendError::NotSent { topic, cluster, partition, kind, reason, message }));
+            let error = if attempt.is_in_doubt {
+                SendError::Unknown { topic, cluster, partition, kind, reason }
+            } else {
+                SendError::NotSent { topic, cluster, partition, kind, reason, message: message.into() }
+            };
+            FailedSends::new(self).push((context, error));
         }
     }
 
