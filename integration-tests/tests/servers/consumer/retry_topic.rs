@@ -106,11 +106,12 @@ fn the_manuals_remedy_skips_a_blocked_retry_and_no_other_message() {
     assert_eq!(fields["original"], format!("{name}/0@0"));
     operator.feed(&["produce", &name], "1\n").expect(0);
 
-    let remedy = scripts("docs/troubleshooting.md").into_iter().find(|it| it.contains("--shift-by")).unwrap();
+    let remedy = scripts("docs/troubleshooting.md").into_iter().find(|it| it.contains("--to 18")).unwrap();
     let remedy = remedy
         .replace("offsets retry.billing", &format!("offsets {}", fields["group"]))
         .replace("--topic retry.billing", &format!("--topic {}", fields["topic"]))
-        .replace("--partition 7", &format!("--partition {}", fields["partition"]));
+        .replace("--partition 7", &format!("--partition {}", fields["partition"]))
+        .replace("--to 18", &format!("--to {}", fields["offset"].parse::<i64>().unwrap() + 1));
     operator.paste(&remedy).expect(0);
     assert_eq!(operator.json(&["group", "lag", &name, "-o", "json"])[0]["waitingRetries"], 0);
     tokio::runtime::Runtime::new().unwrap().block_on(async {
