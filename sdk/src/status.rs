@@ -6,7 +6,7 @@
 
 #[doc(inline)]
 pub use crate::{
-    client::{StaleTopic, Status, SubscriptionHealth, UnusableTopic, ZmsHealth},
+    client::{SilentCluster, StaleTopic, Status, SubscriptionHealth, UnusableTopic, ZmsHealth},
     consumer::{
         Cause, Counts, DrainLag, FailingRecord, Failure, Failures, Fault, Health, Inspection, MigrationView,
         MigrationWait, OldestView, PartitionView, PauseReason, PersistentFailureKind, SecondaryView, State,

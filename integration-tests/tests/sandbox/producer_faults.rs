@@ -299,3 +299,32 @@ async fn first_send_cancelled_while_the_client_opens_leaves_the_topic_watched() 
     let orders = TopicName::new("orders").unwrap();
     assert_eq!(sandbox.admin().producers(&orders).await.unwrap().len(), 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_health_names_a_silent_cluster_across_timeouts_until_it_answers() {
+    let sandbox = sandbox(2, &[("orders", "a"), ("idle", "a"), ("audit", "b")]).await;
+    let options = plain().property("message.timeout.ms", "2000").property("request.timeout.ms", "1000");
+    let zms = sandbox.builder().producer(options).connect().await.unwrap();
+    for topic in ["orders", "idle", "audit"] {
+        eventually_async("a send succeeds", || async { zms.send(topic, Message::new("x")).await.is_ok() })
+            .await;
+    }
+    sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
+    let mut starts = Vec::new();
+    for _ in 0..2 {
+        zms.send("orders", Message::new("x")).await.unwrap_err();
+        eventually("the cluster is listed", || !zms.health().silent.is_empty()).await;
+        let health = zms.health();
+        assert!(health.is_ready() && health.is_alive());
+        let json = serde_json::to_value(&health).unwrap();
+        let listed = serde_json::json!([{"cluster": "a", "topics": ["orders"], "sinceMs": json["silent"][0]["sinceMs"]}]);
+        assert_eq!(json["silent"], listed);
+        starts.push(json["silent"][0]["sinceMs"].as_u64().unwrap());
+    }
+    assert!(starts[0].abs_diff(starts[1]) < 1000, "a timeout has restarted the wait: {starts:?}");
+
+    sandbox.cluster("a").unwrap().all_brokers_up().unwrap();
+    eventually_async("a send succeeds", || async { zms.send("orders", Message::new("x")).await.is_ok() })
+        .await;
+    assert_eq!(zms.health().silent, []);
+}

@@ -19,7 +19,7 @@ use super::{
     dead_letters::DeadLetterSender,
     error::{CloseError, ConnectError},
     failure_routes::FailureRoutes,
-    health::{StaleTopic, UnusableTopic, ZmsHealth},
+    health::{SilentCluster, StaleTopic, UnusableTopic, ZmsHealth},
     status::Status,
     subscriptions::{SubscriptionGuard, Subscriptions},
 };
@@ -185,6 +185,7 @@ impl Zms {
             registry_away: inner.router.away_since(),
             subscriptions: inner.subscriptions.health(),
             dropped: inner.subscriptions.dropped(),
+            silent: SilentCluster::group(inner.producers.unanswered()),
             refused_downgrades: inner.router.refused_downgrades(),
             stale: inner
                 .router

@@ -1,6 +1,6 @@
 //! The health report of a handle.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
 use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
@@ -38,6 +38,43 @@ pub struct ZmsHealth {
     /// not affect readiness. JSON omits an empty list.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stale: Vec<StaleTopic>,
+    /// Clusters that do not answer this handle's producers. They do not affect
+    /// [readiness](Self::is_ready). JSON omits an empty list.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub silent: Vec<SilentCluster>,
+}
+
+/// A cluster on which some topics have waited five seconds or more for an answer.
+///
+/// A topic is listed until the cluster answers one of its sends, or until a minute after its last timeout. An
+/// idle producer makes no requests, so it does not notice an outage.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct SilentCluster {
+    /// The cluster.
+    #[serde(serialize_with = "serialize::text")]
+    pub cluster: ClusterName,
+    /// The topics that wait for it, in alphabetical order. Other brokers may still answer for other topics.
+    #[serde(serialize_with = "serialize::texts")]
+    pub topics: Vec<TopicName>,
+    /// The start of the longest wait. In JSON: `sinceMs`, since the Unix epoch.
+    #[serde(rename = "sinceMs", serialize_with = "serialize::time")]
+    pub since: SystemTime,
+}
+
+impl SilentCluster {
+    /// Groups topics by their cluster. Each comes with the length of its wait.
+    pub(super) fn group(mut waits: Vec<(TopicName, ClusterName, Duration)>) -> Vec<Self> {
+        waits.sort_by(|one, other| (&one.1, &one.0).cmp(&(&other.1, &other.0)));
+        let now = SystemTime::now();
+        let cluster = |waits: &[(TopicName, ClusterName, Duration)]| Self {
+            cluster: waits[0].1.clone(),
+            topics: waits.iter().map(|(topic, ..)| topic.clone()).collect(),
+            since: now - waits.iter().map(|(.., waited)| *waited).max().unwrap_or_default(),
+        };
+        waits.chunk_by(|one, next| one.1 == next.1).map(cluster).collect()
+    }
 }
 
 /// A topic whose producers cannot follow the registry.
@@ -80,7 +117,11 @@ pub struct UnusableTopic {
 }
 
 impl ZmsHealth {
-    /// Returns whether every subscription is consuming and every topic in use can be sent to. For a readiness probe.
+    /// Returns whether every subscription is consuming, and every topic in use has a client. For a readiness
+    /// probe.
+    ///
+    /// A service stays ready while a cluster does not answer its sends. Such an outage affects all instances
+    /// alike, so a probe would take the whole service down. Check [`silent`](Self::silent) if you want that.
     pub fn is_ready(&self) -> bool {
         self.unusable.is_empty() && self.subscriptions.iter().all(|one| one.health.is_ready())
     }

@@ -17,7 +17,7 @@ mod subscriptions;
 pub use builder::ZmsBuilder;
 pub use error::{CloseError, ConnectError};
 pub use handle::Zms;
-pub use health::{StaleTopic, SubscriptionHealth, UnusableTopic, ZmsHealth};
+pub use health::{SilentCluster, StaleTopic, SubscriptionHealth, UnusableTopic, ZmsHealth};
 #[cfg(feature = "signal")]
 pub use run::{RunError, ShutdownSignal};
 pub use status::Status;

@@ -149,6 +149,16 @@ impl Producers {
         self.topics.pipelines().iter().filter_map(unusable).collect()
     }
 
+    /// Returns the topics whose cluster does not answer, with that cluster and the length of the silence.
+    pub(crate) fn unanswered(&self) -> Vec<(TopicName, ClusterName, Duration)> {
+        let now = Instant::now();
+        let unanswered = |pipeline: &Arc<TopicPipeline>| {
+            let active = pipeline.active_owned()?;
+            Some((pipeline.name.clone(), active.cluster().clone(), active.silence(now)?))
+        };
+        self.topics.pipelines().iter().filter_map(unanswered).collect()
+    }
+
     /// Resizes the send buffer. A reduction takes effect as delivery reports release memory. Waiting sends that can no
     /// longer fit fail at once.
     pub(crate) fn resize_buffer(&self, bytes: usize) -> Result<(), ProducerConfigError> {

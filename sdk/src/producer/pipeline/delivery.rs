@@ -203,6 +203,14 @@ impl InFlightBlock {
         let now = Instant::now();
         let ClientBinding { lease, activity, .. } = &*active.binding;
         let waited = attempt.produced_at()..now;
+        match reports {
+            [(_, Outcome::NotSent(error) | Outcome::Unknown(error))]
+                if error.kind == FailureKind::Unreachable =>
+            {
+                activity.mark_timed_out(&active.counters.waits, waited.clone());
+            }
+            _ => activity.mark_answered(&active.counters.waits, now),
+        }
         active.counters.waits.record_reports(
             lease.meter(),
             activity,

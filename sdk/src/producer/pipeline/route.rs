@@ -36,6 +36,9 @@ use crate::{
     },
 };
 
+/// A shorter wait for an answer is ordinary, as when a partition gets a new leader.
+const MIN_SILENCE: Duration = Duration::from_secs(5);
+
 /// A route together with the client that serves it.
 ///
 /// It holds everything that a delivery report needs, so that a block costs one reference count.
@@ -117,6 +120,14 @@ impl ActiveRoute {
         missing.take_if(|(_, delivered_then)| *delivered_then != delivered);
         let (since, _) = missing.get_or_insert((Instant::now(), delivered));
         delivered > 0 && self.binding.has_metadata() && since.elapsed() < self.limits.delivery_timeout / 2
+    }
+
+    /// Returns how long the topic has waited for an answer of its cluster, if that is unusually long.
+    pub(crate) fn silence(&self, now: Instant) -> Option<Duration> {
+        let timing_out = self.binding.activity.timing_out_for(&self.counters.waits, now);
+        let silence = timing_out.unwrap_or_default().max(self.binding.silent_for(&self.counters, now));
+        let limit = (MIN_SILENCE + self.limits.linger).min(self.limits.delivery_timeout);
+        (silence >= limit).then_some(silence)
     }
 
     /// Has the client replaced if `error` is fatal.

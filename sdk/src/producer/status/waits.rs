@@ -128,7 +128,14 @@ pub(crate) struct LastActivity {
     /// When the in-flight count last rose from zero.
     busy_since: AtomicU64,
     last_report: AtomicU64,
+    /// When a broker last acknowledged or rejected a record.
+    last_answer: AtomicU64,
+    /// The start of the first wait that has timed out since then, plus one, or 0 if none has.
+    unanswered_since: AtomicU64,
 }
+
+/// How long a timeout counts as the cluster's current state, if no later request tells more.
+const TIMEOUT_RELEVANT: Duration = Duration::from_secs(60);
 
 /// The origin of the times in [`LastActivity`].
 #[derive(Debug)]
@@ -247,6 +254,25 @@ impl LastActivity {
     pub(crate) fn silent_for(&self, meters: &WaitMeters, now: Instant) -> Duration {
         let last = self.last_report.load(Ordering::Relaxed).max(self.busy_since.load(Ordering::Relaxed));
         Duration::from_micros(meters.since_start(now).saturating_sub(last))
+    }
+
+    pub(crate) fn mark_answered(&self, meters: &WaitMeters, at: Instant) {
+        self.last_answer.store(meters.since_start(at), Ordering::Relaxed);
+        self.unanswered_since.store(0, Ordering::Relaxed);
+    }
+
+    /// Notes a record or a request that has `waited` for the brokers in vain.
+    pub(crate) fn mark_timed_out(&self, meters: &WaitMeters, waited: Range<Instant>) {
+        let since = meters.since_start(waited.start).max(self.last_answer.load(Ordering::Relaxed));
+        let _ = self.unanswered_since.compare_exchange(0, since + 1, Ordering::Relaxed, Ordering::Relaxed);
+        self.last_report.fetch_max(meters.since_start(waited.end), Ordering::Relaxed);
+    }
+
+    /// Returns how long the brokers have not answered, if the latest result is a recent timeout.
+    pub(crate) fn timing_out_for(&self, meters: &WaitMeters, now: Instant) -> Option<Duration> {
+        let age = |time: u64| Duration::from_micros(meters.since_start(now).saturating_sub(time));
+        let since = self.unanswered_since.load(Ordering::Relaxed).checked_sub(1)?;
+        (age(self.last_report.load(Ordering::Relaxed)) < TIMEOUT_RELEVANT).then(|| age(since))
     }
 }
 

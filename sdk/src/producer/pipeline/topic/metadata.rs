@@ -1,8 +1,10 @@
 //! Fetches a topic's metadata before a send needs it.
 
+use tokio::time::Instant;
+
 use super::TopicPipeline;
 use crate::{
-    engine::EngineError,
+    engine::{EngineError, FailureKind},
     producer::{clients::ClientLease, pipeline::route::ActiveRoute},
 };
 
@@ -13,9 +15,13 @@ impl TopicPipeline {
         if self.skips_warm_up(&route.binding.lease) {
             return;
         }
+        let began = Instant::now();
         match self.fetch_metadata(&route.binding.lease).await {
             Ok(()) => route.on_metadata(),
-            Err(EngineError { reason, .. }) => {
+            Err(EngineError { kind, reason }) => {
+                if kind == FailureKind::Unreachable && !route.binding.has_metadata() {
+                    route.binding.activity.mark_timed_out(&route.counters.waits, began..Instant::now());
+                }
                 tracing::warn!(topic = %self.name, cluster = %route.cluster(), reason, "cannot fetch the topic's metadata");
             }
         }
