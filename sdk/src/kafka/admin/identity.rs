@@ -12,7 +12,10 @@ use std::{
 use parking_lot::Mutex;
 use zms_core::metadata::ClusterSpec;
 
-use super::KafkaAdmin;
+use super::{
+    KafkaAdmin,
+    shared_check::{SharedCheck, Verdict, Waiter},
+};
 use crate::{
     engine::{ClusterAdmin, EngineError, FailureKind, OpenError, admin_spec::admin_spec},
     kafka::{
@@ -30,6 +33,10 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the check before a client opens covers its first connection to each broker.
 const OPEN_CHECK_VALIDITY: Duration = Duration::from_secs(10);
+/// A check usually takes a few round trips, and a login adds some. One that takes longer than the sum of these
+/// may lack a place under a connection limit.
+const MIN_PATIENCE: Duration = Duration::from_secs(2);
+const PATIENCE_ROUND_TRIPS: u32 = 10;
 /// librdkafka starts every connection with this version of `ApiVersions` or a later one, and repeats the
 /// request with version 0 for an old broker.
 const FIRST_REQUEST_VERSION: i16 = 3;
@@ -82,6 +89,17 @@ impl IdentityCheck {
         self.admin.as_ref()
     }
 
+    /// Returns the same check for a client that opens at the same time, without the admin client.
+    pub(in crate::kafka) fn share(&self) -> Self {
+        Self {
+            cluster: self.cluster.clone(),
+            stated: self.stated.clone(),
+            tokens: self.tokens.clone(),
+            verified_at: self.verified_at,
+            admin: None,
+        }
+    }
+
     /// For a client that compares the id in its responses by itself, which misses only a change of cluster.
     pub(super) fn of_later_connections(cluster: &ClusterSpec, tokens: &TokenCache) -> Option<Self> {
         let stated = cluster.kafka_id.clone()?;
@@ -106,18 +124,24 @@ impl IdentityCheck {
         }));
     }
 
-    /// Asks the broker at `address` with a client of its own. Returns why it must not be used.
-    fn verify(&self, address: &str) -> Result<(), String> {
-        let cluster = ClusterSpec { bootstrap: address.to_owned(), kafka_id: None, ..self.cluster.clone() };
-        let admin = KafkaAdmin::open(&cluster, &self.tokens).map_err(|error| error.to_string())?;
+    /// Asks the broker that `target` names with a client of its own.
+    fn verify(&self, target: &ClusterSpec) -> Verdict {
+        let cluster = ClusterSpec { kafka_id: None, ..target.clone() };
+        let admin = match KafkaAdmin::open(&cluster, &self.tokens) {
+            Ok(admin) => admin,
+            Err(error) => return Verdict::Refused(error.to_string()),
+        };
         match admin.cluster_id(CONNECTION_TIMEOUT) {
-            Ok(found) if found == self.stated => Ok(()),
-            Ok(found) => Err(other_cluster(&cluster, &self.stated, found)),
-            // The broker rejects the same credentials on the connection, and the client reports that.
-            Err(error) if error.kind == FailureKind::Denied => Ok(()),
-            Err(error) => Err(format!("cannot verify the cluster id at {address}: {error}")),
+            Ok(found) if found == self.stated => Verdict::Verified,
+            Ok(found) => Verdict::Refused(other_cluster(&cluster, &self.stated, found)),
+            Err(error) if error.kind == FailureKind::Denied => Verdict::Denied,
+            Err(error) => Verdict::Refused(unverified(target, &error.to_string())),
         }
     }
+}
+
+fn unverified(target: &ClusterSpec, reason: &str) -> String {
+    format!("cannot verify the cluster id at {}: {reason}", target.bootstrap)
 }
 
 impl KafkaAdmin {
@@ -164,6 +188,10 @@ struct Brokers {
     addresses: HashMap<String, String>,
     /// The names of those that have connected while the first check was valid.
     connected: HashSet<String>,
+    /// By name, when a connection has ended for lack of a verdict.
+    gave_up_at: HashMap<String, Instant>,
+    /// By address. These references keep a verdict for the next connection.
+    checks: HashMap<String, Arc<SharedCheck>>,
 }
 
 impl Brokers {
@@ -190,11 +218,30 @@ impl Interceptor for ConnectionCheck {
         let mut brokers = self.brokers.lock();
         let address = brokers.locate(&name);
         let is_recent = self.check.verified_at.is_some_and(|at| at.elapsed() < OPEN_CHECK_VALIDITY);
-        if is_recent && brokers.connected.insert(name) {
+        if is_recent && brokers.connected.insert(name.clone()) {
             return;
         }
+        let bootstrap = address.unwrap_or_else(|| self.check.cluster.bootstrap.clone());
+        let target = ClusterSpec { bootstrap: bootstrap.clone(), ..self.check.cluster.clone() };
+        let shared = Arc::clone(brokers.checks.entry(bootstrap).or_insert_with(|| SharedCheck::of(&target)));
+        let waiter = Waiter {
+            patience: (MIN_PATIENCE + response.round_trip * PATIENCE_ROUND_TRIPS).min(CONNECTION_TIMEOUT),
+            gave_up_at: brokers.gave_up_at.remove(&name),
+        };
         drop(brokers);
-        let refusal = self.check.verify(address.as_ref().unwrap_or(&self.check.cluster.bootstrap)).err();
+        let (check, checked) = (self.check.share(), target.clone());
+        let refusal = match shared.verdict(waiter, move || check.verify(&checked)) {
+            // After a denial, the broker rejects the same credentials on the connection, which reports that.
+            Some(Verdict::Verified | Verdict::Denied) => None,
+            Some(Verdict::Refused(reason)) => Some(reason),
+            None => {
+                self.brokers.lock().gave_up_at.insert(name, Instant::now());
+                Some(unverified(
+                    &target,
+                    "a second connection has no answer yet; is there a connection limit?",
+                ))
+            }
+        };
         if let Some(reason) = &refusal {
             response.disconnect();
             self.log.warn("cluster id", reason);

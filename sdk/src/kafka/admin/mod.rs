@@ -9,6 +9,7 @@ pub(super) mod identity;
 pub(super) mod latency;
 pub(super) mod migration;
 mod propagation;
+mod shared_check;
 mod survey;
 mod throttle;
 mod topic_admin;

@@ -97,6 +97,7 @@ impl KafkaProducer {
         tokens: &TokenCache,
         partitioner: Option<Partitioner>,
         observer: Arc<dyn Interceptor>,
+        identity: impl FnOnce() -> Result<Option<IdentityCheck>, OpenError>,
     ) -> Result<Self, OpenError> {
         let counters = Arc::new(Counters::default());
         let log = Arc::new(ClientLog::new(spec.cluster.name.as_str(), &spec.client_id));
@@ -125,7 +126,7 @@ impl KafkaProducer {
             partitioner: partitioner.map(NativePartitioner::new).map(Box::new),
         };
         let monitor = Arc::new(settings.monitor());
-        if let Some(check) = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)? {
+        if let Some(check) = identity()? {
             check.install(&mut settings, &monitor);
         }
         let rewind = (size_limit.batch > OversizedBatch::MIN_SIZE).then(|| Rewind::new(is_idempotent));

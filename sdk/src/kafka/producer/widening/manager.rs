@@ -22,6 +22,7 @@ use super::{
 use crate::{
     engine::{EngineError, FailureKind},
     kafka::{
+        admin::identity::IdentityCheck,
         error::{failure, from_code},
         ffi,
         producer::{DROP_GRACE, KafkaProducer, closed},
@@ -221,9 +222,7 @@ impl Manager {
             }
         }
         let needed = self.ranked.values().max().map_or(1, |partitions| self.width.min(*partitions));
-        while self.further.len() + 1 < needed {
-            self.open_client()?;
-        }
+        self.open_clients(needed)?;
         let Self { shared, further, topics, width, .. } = self;
         let prepare = |(client, position): (&mut FurtherClient, usize)| {
             let has_share =
@@ -241,7 +240,22 @@ impl Manager {
         })
     }
 
-    fn open_client(&mut self) -> Result<(), EngineError> {
+    /// Opens the clients that are missing among the first `count`, after one check of the cluster's id.
+    fn open_clients(&mut self, count: usize) -> Result<(), EngineError> {
+        if self.further.len() + 1 >= count {
+            return Ok(());
+        }
+        let Shared { spec, tokens, .. } = &*self.shared;
+        let identity = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)
+            .map_err(|error| failure(FailureKind::Other, error.to_string()))?
+            .map(|check| check.share());
+        while self.further.len() + 1 < count {
+            self.open_client(identity.as_ref())?;
+        }
+        Ok(())
+    }
+
+    fn open_client(&mut self, identity: Option<&IdentityCheck>) -> Result<(), EngineError> {
         let shared = &*self.shared;
         let meter = Meter::new(self.further.len() + 1, Arc::clone(&shared.pacing));
         meter.producer.get_or_init(|| shared.this.clone());
@@ -250,6 +264,7 @@ impl Manager {
             &shared.tokens,
             shared.partitioner.clone(),
             Arc::clone(&meter) as _,
+            || Ok(identity.map(IdentityCheck::share)),
         );
         let client = Arc::new(opened.map_err(|error| failure(FailureKind::Other, error.to_string()))?);
         shared.producer_expiration.get().inspect(|it| client.set_producer_expiration(**it));

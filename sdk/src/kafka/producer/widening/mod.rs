@@ -49,6 +49,7 @@ use crate::{
         RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, ticket_block::TicketBlock,
     },
     kafka::{
+        admin::identity::IdentityCheck,
         config::ClientSettings,
         ffi::{BatchLimits, BuiltinPartitioner},
         tokens::TokenCache,
@@ -111,8 +112,14 @@ impl WideProducer {
         let window = if settings.is_idempotent { window.min(IDEMPOTENT_WINDOW) } else { window };
         let pacing = Arc::new(Mutex::new(Pacing::new(window, settings.linger, Instant::now())));
         let meter = Meter::new(0, Arc::clone(&pacing));
-        let first =
-            Arc::new(KafkaProducer::open(spec, tokens, partitioner.clone(), Arc::clone(&meter) as _)?);
+        let identity = || IdentityCheck::begin(&spec.cluster, &spec.properties, tokens);
+        let first = Arc::new(KafkaProducer::open(
+            spec,
+            tokens,
+            partitioner.clone(),
+            Arc::clone(&meter) as _,
+            identity,
+        )?);
         let shared = Arc::new_cyclic(|this| Shared {
             this: this.clone(),
             spec: spec.clone(),
