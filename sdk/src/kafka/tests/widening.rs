@@ -199,21 +199,21 @@ fn a_recall_and_a_close_cover_the_records_of_every_client_and_those_that_are_hel
 }
 
 #[test]
-fn a_stalled_partition_keeps_its_client_and_does_not_stop_the_others() {
+fn a_stalled_client_keeps_its_partitions_while_the_other_clients_give_up_theirs() {
     let cluster = MockCluster::start(2).unwrap();
-    cluster.create_topic("orders", PARTITIONS + 1).unwrap();
-    for partition in 0..=PARTITIONS {
+    cluster.create_topic("orders", PARTITIONS + 3).unwrap();
+    for partition in 0..PARTITIONS + 3 {
         cluster.move_leader("orders", partition, 1 + partition / PARTITIONS).unwrap();
     }
     let producer = wide(&cluster, &[IDEMPOTENT]);
     cluster.broker_down(2).unwrap();
     let stalled = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x").partition(PARTITIONS), stalled.ticket(0)).unwrap();
+    // The third partition of a broker belongs to the third client.
+    producer
+        .produce(&topic("orders"), Message::new("x").partition(PARTITIONS + 2), stalled.ticket(0))
+        .unwrap();
     producer.set_connections(Connections::Fixed(1));
-    let began = Instant::now();
-    while began.elapsed() < Duration::from_secs(3) {
-        assert_eq!(count_clients(&acks(&*producer, to_each_partition())), 4);
-    }
+    await_clients(&*producer, 2);
     cluster.broker_up(2).unwrap();
     stalled.assert_delivered(1);
     await_clients(&*producer, 1);

@@ -1,8 +1,8 @@
 //! Moves the partitions of topics to other clients.
 //!
-//! A topic holds its new blocks until every client has reported its earlier records, and then sends them by
-//! the new layout. If the reports stop, or take too long, it keeps the old layout. While it is stalled, only
-//! the next increase of the width holds it again.
+//! A topic holds its new blocks until every client that loses a partition has reported the topic's earlier
+//! records, and then sends them by the new layout. If the reports stop, or take too long, it keeps the old
+//! layout. A stalled client keeps the topic's partitions until its stall ends or the width increases again.
 
 use std::{
     collections::{HashMap, HashSet},
@@ -26,9 +26,12 @@ const MAX_PAUSE: Duration = Duration::from_millis(500);
 const MIN_PATIENCE: Duration = Duration::from_secs(1);
 const MAX_HOLD: Duration = Duration::from_secs(10);
 
-/// Finds the topics whose records wait much longer than usual.
+/// A client's position, and a topic of which it has records.
+type Share = (usize, TopicName);
+
+/// Finds the records that wait much longer than usual.
 pub(super) struct Stalls {
-    pub(super) topics: HashSet<TopicName>,
+    shares: HashSet<Share>,
     /// The number of each client's newest block at the last check.
     newest: Vec<usize>,
     checked_at: Instant,
@@ -36,17 +39,40 @@ pub(super) struct Stalls {
 
 impl Stalls {
     pub(super) fn new() -> Self {
-        Self { topics: HashSet::new(), newest: Vec::new(), checked_at: Instant::now() }
+        Self { shares: HashSet::new(), newest: Vec::new(), checked_at: Instant::now() }
     }
 
     pub(super) fn update(&mut self, shared: &Shared) {
         if self.checked_at.elapsed() >= patience(shared) {
             let clients = shared.clients.load_full();
             let older =
-                clients.iter().zip(&self.newest).flat_map(|(client, newest)| topics_up_to(client, *newest));
-            self.topics = older.collect();
+                clients.iter().zip(&self.newest).enumerate().flat_map(|(position, (client, newest))| {
+                    topics_up_to(client, *newest).into_iter().map(move |topic| (position, topic))
+                });
+            self.shares = older.collect();
             self.restart(shared);
         }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.shares.is_empty()
+    }
+
+    /// Returns the move of `topic` toward the `wanted` owners that no stall prevents, if there is one.
+    pub(super) fn plan(&self, topic: &Arc<WideTopic>, current: &[usize], wanted: &[usize]) -> Option<Move> {
+        let owner = |owners: &[usize], partition: usize| owners.get(partition).copied().unwrap_or(0);
+        let mut givers = HashSet::new();
+        let next = |partition| {
+            let (from, to) = (owner(current, partition), owner(wanted, partition));
+            let moves = from != to && !self.shares.contains(&(from, topic.name.clone()));
+            givers.extend(moves.then_some(from));
+            if moves { to } else { from }
+        };
+        let mut owners: Vec<_> = (0..current.len().max(wanted.len())).map(next).collect();
+        if owners.iter().all(|owner| *owner == 0) {
+            owners.clear();
+        }
+        (!givers.is_empty()).then(|| Move { topic: Arc::clone(topic), owners, givers })
     }
 
     fn restart(&mut self, shared: &Shared) {
@@ -57,14 +83,32 @@ impl Stalls {
     }
 }
 
+pub(super) struct Move {
+    topic: Arc<WideTopic>,
+    /// Empty if the first client gets all partitions.
+    owners: Vec<usize>,
+    /// The positions of the clients that lose a partition.
+    givers: HashSet<usize>,
+}
+
+impl Move {
+    fn shares(&self) -> impl Iterator<Item = Share> {
+        self.givers.iter().map(|position| (*position, self.topic.name.clone()))
+    }
+
+    fn awaited(&self, busy: &HashMap<Share, u64>) -> Option<u64> {
+        self.shares().filter_map(|share| busy.get(&share).copied()).reduce(|sum, records| sum + records)
+    }
+}
+
 /// Gives each topic its new owners, and returns the topics that have got them.
 pub(super) fn move_topics(
     shared: &Shared,
-    mut moves: Vec<(Arc<WideTopic>, Vec<usize>)>,
+    mut moves: Vec<Move>,
     stalls: &mut Stalls,
 ) -> Vec<(TopicName, Vec<usize>)> {
     let clients = shared.clients.load_full();
-    for (topic, _) in &moves {
+    for Move { topic, .. } in &moves {
         for client in clients.iter() {
             client.counters.take_oversized(&topic.name);
         }
@@ -78,19 +122,21 @@ pub(super) fn move_topics(
     let mut deadline = Instant::now() + patience(shared);
     let mut awaited = u64::MAX;
     let mut switched = Vec::new();
+    let mut last_busy = None;
     loop {
         let began = Instant::now();
-        let busy = busy_topics(&clients);
+        let busy = busy_shares(&clients);
         let pause = (began.elapsed() * PAUSE_PER_COST).max(POLL_INTERVAL);
         if let Some(busy) = busy {
-            for (topic, owners) in moves.extract_if(.., |(topic, _)| !busy.contains_key(&topic.name)) {
+            for Move { topic, owners, .. } in moves.extract_if(.., |it| it.awaited(&busy).is_none()) {
                 let clients = if owners.is_empty() { Arc::default() } else { Arc::clone(&clients) };
                 if topic.switch(shared, Layout { owners: owners.clone(), clients }) {
                     switched.push((topic.name.clone(), owners));
                 }
                 release(&topic);
             }
-            let left = moves.iter().map(|(topic, _)| busy[&topic.name]).sum();
+            let left = moves.iter().filter_map(|it| it.awaited(&busy)).sum();
+            last_busy = Some(busy);
             if left < std::mem::replace(&mut awaited, left) {
                 deadline = limit.min(Instant::now() + patience(shared));
             }
@@ -103,23 +149,22 @@ pub(super) fn move_topics(
     if !moves.is_empty() {
         stalls.restart(shared);
     }
-    for (topic, _) in moves {
-        release(&topic);
-        stalls.topics.insert(topic.name.clone());
+    for unmoved in moves {
+        release(&unmoved.topic);
+        let is_busy = |share: &Share| last_busy.as_ref().is_none_or(|busy| busy.contains_key(share));
+        stalls.shares.extend(unmoved.shares().filter(is_busy));
     }
     switched
 }
 
-/// Counts the awaited records of each topic that has a record in any client. Returns `None` while a client
-/// runs callbacks, because those of a partition keep their order only if the last has returned before another
-/// client reports on it.
-fn busy_topics(clients: &[Arc<KafkaProducer>]) -> Option<HashMap<TopicName, u64>> {
+/// Counts the awaited records of each client and topic. Returns `None` while a client runs callbacks, because
+/// those of a partition keep their order only if the last has returned before another client reports on it.
+fn busy_shares(clients: &[Arc<KafkaProducer>]) -> Option<HashMap<Share, u64>> {
     let mut busy = HashMap::new();
-    for client in clients {
+    for (position, client) in clients.iter().enumerate() {
         let _no_callbacks = client.counters.completing.try_lock_for(POLL_INTERVAL)?;
-        for (topic, records) in client.native.load().iter().flat_map(|native| native.backlog()) {
-            *busy.entry(topic).or_default() += records;
-        }
+        let backlog = client.native.load().as_ref().map(|native| native.backlog()).unwrap_or_default();
+        busy.extend(backlog.into_iter().map(|(topic, records)| ((position, topic), records)));
     }
     Some(busy)
 }

@@ -43,7 +43,7 @@ type Leaders = HashMap<TopicName, Vec<Option<i32>>>;
 
 pub(super) struct Manager {
     shared: Arc<Shared>,
-    /// The clients after the first.
+    /// The clients after the first. One that is closed keeps its position while a later one is in use.
     further: Vec<FurtherClient>,
     topics: HashMap<TopicName, TopicPlan>,
     /// The number of partitions that have a rank on each broker.
@@ -147,11 +147,8 @@ impl Manager {
             }
             self.refreshed_at = Instant::now();
         }
-        let moves = self.topics.values().filter(|plan| !self.stalls.topics.contains(&plan.topic.name));
-        let moves = moves.filter_map(|plan| {
-            Some((Arc::clone(&plan.topic), Some(self.owners(plan)).filter(|owners| *owners != plan.owners)?))
-        });
-        let moves: Vec<_> = moves.collect();
+        let plan = |plan: &TopicPlan| self.stalls.plan(&plan.topic, &plan.owners, &self.owners(plan));
+        let moves: Vec<_> = self.topics.values().filter_map(plan).collect();
         if !moves.is_empty() {
             for (topic, owners) in move_topics(&shared, moves, &mut self.stalls) {
                 self.topics.entry(topic).and_modify(|plan| plan.owners = owners);
@@ -193,7 +190,7 @@ impl Manager {
     fn is_refresh_due(&self) -> bool {
         let is_urgent = || {
             self.needs_refresh
-                || !self.stalls.topics.is_empty()
+                || !self.stalls.is_empty()
                 || self.topics.values().any(|plan| plan.topic.is_outdated.load(Ordering::Relaxed))
         };
         let age = self.refreshed_at.elapsed();
@@ -242,22 +239,22 @@ impl Manager {
 
     /// Opens the clients that are missing among the first `count`, after one check of the cluster's id.
     fn open_clients(&mut self, count: usize) -> Result<(), EngineError> {
-        if self.further.len() + 1 >= count {
+        let is_missing =
+            |position: &usize| self.further.get(position - 1).is_none_or(FurtherClient::is_closed);
+        let missing: Vec<_> = (1..count).filter(is_missing).collect();
+        if missing.is_empty() {
             return Ok(());
         }
         let Shared { spec, tokens, .. } = &*self.shared;
         let identity = IdentityCheck::begin(&spec.cluster, &spec.properties, tokens)
             .map_err(|error| failure(FailureKind::Other, error.to_string()))?
             .map(|check| check.share());
-        while self.further.len() + 1 < count {
-            self.open_client(identity.as_ref())?;
-        }
-        Ok(())
+        missing.into_iter().try_for_each(|position| self.open_client(position, identity.as_ref()))
     }
 
-    fn open_client(&mut self, identity: Option<&IdentityCheck>) -> Result<(), EngineError> {
+    fn open_client(&mut self, position: usize, identity: Option<&IdentityCheck>) -> Result<(), EngineError> {
         let shared = &*self.shared;
-        let meter = Meter::new(self.further.len() + 1, Arc::clone(&shared.pacing));
+        let meter = Meter::new(position, Arc::clone(&shared.pacing));
         meter.producer.get_or_init(|| shared.this.clone());
         let opened = KafkaProducer::open(
             &shared.spec,
@@ -273,7 +270,11 @@ impl Manager {
                 .start_linger(&client, meter.client)
                 .map_err(|it| failure(FailureKind::Other, it.to_string()))?;
         }
-        self.further.push(FurtherClient { client, meter, prepared: HashMap::new(), brokers: HashSet::new() });
+        let client = FurtherClient { client, meter, prepared: HashMap::new(), brokers: HashSet::new() };
+        match self.further.get_mut(position - 1) {
+            Some(closed) => *closed = client,
+            None => self.further.push(client),
+        }
         self.publish_clients();
         Ok(())
     }
@@ -299,12 +300,15 @@ impl Manager {
 
     fn close_unused(&mut self) {
         if self.further.len() >= self.width {
-            let last_used = self.topics.values().flat_map(|plan| &plan.owners).max().copied().unwrap_or(0);
-            let unused = self.further.split_off(last_used.max(self.width - 1));
-            self.publish_clients();
-            for it in unused {
-                it.client.begin_close(DROP_GRACE);
+            let used: HashSet<_> = self.topics.values().flat_map(|plan| &plan.owners).copied().collect();
+            // The connections of any of them may be the ones that a stalled client lacks.
+            for it in &mut self.further[self.width - 1..] {
+                if !used.contains(&it.meter.client) && !it.is_closed() {
+                    it.close(DROP_GRACE);
+                }
             }
+            while self.further.pop_if(|it| it.is_closed() && !used.contains(&it.meter.client)).is_some() {}
+            self.publish_clients();
         }
         if self.width == 1 && self.further.is_empty() && !self.topics.is_empty() {
             self.topics.clear();
@@ -316,6 +320,15 @@ impl Manager {
 }
 
 impl FurtherClient {
+    fn is_closed(&self) -> bool {
+        self.client.closed.load(Ordering::SeqCst)
+    }
+
+    fn close(&mut self, timeout: Duration) {
+        self.prepared.clear();
+        self.client.begin_close(timeout);
+    }
+
     fn prepare(
         &mut self,
         shared: &Shared,
