@@ -77,6 +77,12 @@ impl ConnectionMonitor {
         recent(self.errors.lock().refusal.as_ref()).map(|reason| failure(FailureKind::Unreachable, reason))
     }
 
+    /// Returns whether a connection has recently failed, or was ended by the client itself.
+    pub(super) fn has_errors(&self) -> bool {
+        let errors = self.errors.lock();
+        recent(errors.other.as_ref()).or(recent(errors.refusal.as_ref())).is_some()
+    }
+
     /// The reason to fail requests early: a broker rejects the client, and none has ever accepted it.
     pub(super) fn rejection(&self, client: &Client<impl ClientContext>) -> Option<EngineError> {
         self.errors.lock().first_rejected.filter(|first| first.elapsed() >= GRACE)?;

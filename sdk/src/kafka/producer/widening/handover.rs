@@ -58,6 +58,15 @@ impl Stalls {
         self.shares.is_empty()
     }
 
+    pub(super) fn has_client(&self, position: usize) -> bool {
+        self.shares.iter().any(|(stalled, _)| *stalled == position)
+    }
+
+    /// Forgets the stalls of a client that has no records any more.
+    pub(super) fn remove_client(&mut self, position: usize) {
+        self.shares.retain(|(stalled, _)| *stalled != position);
+    }
+
     /// Returns the move of `topic` toward the `wanted` owners that no stall prevents, if there is one.
     pub(super) fn plan(&self, topic: &Arc<WideTopic>, current: &[usize], wanted: &[usize]) -> Option<Move> {
         let owner = |owners: &[usize], partition: usize| owners.get(partition).copied().unwrap_or(0);
@@ -101,11 +110,13 @@ impl Move {
     }
 }
 
-/// Gives each topic its new owners, and returns the topics that have got them.
+/// Gives each topic its new owners, and returns the topics that have got them. `once_held` runs when no new
+/// record of these topics can reach a client.
 pub(super) fn move_topics(
     shared: &Shared,
     mut moves: Vec<Move>,
     stalls: &mut Stalls,
+    once_held: impl FnOnce(),
 ) -> Vec<(TopicName, Vec<usize>)> {
     let clients = shared.clients.load_full();
     for Move { topic, .. } in &moves {
@@ -114,6 +125,7 @@ pub(super) fn move_topics(
         }
         topic.hold(shared);
     }
+    once_held();
     let release = |topic: &WideTopic| {
         let has_oversized = clients.iter().any(|client| client.counters.take_oversized(&topic.name));
         topic.release(shared, if has_oversized { Release::Return } else { Release::Send });

@@ -15,6 +15,7 @@ use zms_core::metadata::name::TopicName;
 use super::{
     Shared,
     handover::{Stalls, move_topics},
+    lockout::{ClientState, Lockout},
     meter::Meter,
     pacing::LIMIT,
     topic::WideTopic,
@@ -35,6 +36,11 @@ const METADATA_ATTEMPTS: usize = 3;
 /// The time between two metadata requests, and the same after a failure, during a stall or without a leader.
 const REFRESH: Duration = Duration::from_secs(30);
 const QUICK_REFRESH: Duration = Duration::from_secs(1);
+/// After an outage, the clients connect one by one within the reconnect backoff and the check of the cluster's
+/// id. One that is locked out for longer will not get a place.
+const LOCKOUT: Duration = Duration::from_secs(5);
+/// The time in which a client that is given up can finish its sends to other brokers. A hold lasts longer.
+const LAST_SENDS: Duration = Duration::from_millis(500);
 /// The longest time for which a random width stays.
 const RANDOM_PERIOD_MS: u64 = 800;
 
@@ -49,6 +55,7 @@ pub(super) struct Manager {
     /// The number of partitions that have a rank on each broker.
     ranked: HashMap<Option<i32>, usize>,
     stalls: Stalls,
+    lockout: Lockout,
     /// The width for which the clients were last prepared.
     width: usize,
     refreshed_at: Instant,
@@ -82,6 +89,7 @@ impl Manager {
             topics: HashMap::new(),
             ranked: HashMap::new(),
             stalls: Stalls::new(),
+            lockout: Lockout::default(),
             width: 1,
             refreshed_at: Instant::now(),
             needs_refresh: false,
@@ -139,6 +147,7 @@ impl Manager {
             tracing::info!(%cluster, connections = width, "the producer changes its connections");
         }
         self.stalls.update(&shared);
+        let given_up = self.handle_lockout();
         if width > 1 && (self.add_new_topics() || has_changed || self.is_refresh_due()) {
             self.needs_refresh = false;
             if let Err(error) = self.refresh() {
@@ -150,11 +159,42 @@ impl Manager {
         let plan = |plan: &TopicPlan| self.stalls.plan(&plan.topic, &plan.owners, &self.owners(plan));
         let moves: Vec<_> = self.topics.values().filter_map(plan).collect();
         if !moves.is_empty() {
-            for (topic, owners) in move_topics(&shared, moves, &mut self.stalls) {
+            let close = || given_up.iter().for_each(|position| self.further[position - 1].close(LAST_SENDS));
+            for (topic, owners) in move_topics(&shared, moves, &mut self.stalls, close) {
                 self.topics.entry(topic).and_modify(|plan| plan.owners = owners);
             }
         }
         self.close_unused();
+    }
+
+    /// Falls back to one client while any is locked out. Returns the positions of the further clients that have
+    /// not connected for a whole delivery timeout. Their sends fail anyway, and new ones would keep them busy.
+    fn handle_lockout(&mut self) -> Vec<usize> {
+        let shared = &*self.shared;
+        let further = self.further.iter().map(|it| (&it.client, &it.meter));
+        let state = |(client, meter): (&Arc<KafkaProducer>, &Arc<Meter>)| ClientState {
+            is_stalled: self.stalls.has_client(meter.client),
+            has_connection_errors: client.monitor.has_errors(),
+            answered_at: meter.answered_at(),
+        };
+        let clients: Vec<_> =
+            [(&shared.first, &shared.first_meter)].into_iter().chain(further).map(state).collect();
+        // A partition without a leader stalls any client that has it.
+        let is_explained = self.topics.values().any(|plan| plan.topic.has_leaderless());
+        let now = Instant::now();
+        let locked_out = self.lockout.update(if is_explained { &[] } else { &clients }, now);
+        if locked_out >= LOCKOUT && self.width > 1 {
+            let cluster = &shared.spec.cluster.name;
+            tracing::warn!(%cluster, "some connections of the producer fail, so it returns to one for each broker");
+            shared.pacing.lock().handle_lockout(now);
+        }
+        if self.width > 1 || locked_out < shared.settings.delivery_timeout || clients[0].is_stalled {
+            return Vec::new();
+        }
+        let given_up: Vec<_> =
+            (1..clients.len()).filter(|position| clients[*position].is_cut_off()).collect();
+        given_up.iter().for_each(|position| self.stalls.remove_client(*position));
+        given_up
     }
 
     /// Returns whether there were any.

@@ -25,11 +25,23 @@ pub(super) struct Meter {
     pub(super) pacing: Arc<Mutex<Pacing>>,
     pub(super) producer: OnceLock<Weak<Shared>>,
     has_producer_id: AtomicBool,
+    answered_at: Mutex<Option<Instant>>,
 }
 
 impl Meter {
     pub(super) fn new(client: usize, pacing: Arc<Mutex<Pacing>>) -> Arc<Self> {
-        Arc::new(Self { client, pacing, producer: OnceLock::new(), has_producer_id: AtomicBool::new(false) })
+        Arc::new(Self {
+            client,
+            pacing,
+            producer: OnceLock::new(),
+            has_producer_id: AtomicBool::new(false),
+            answered_at: Mutex::new(None),
+        })
+    }
+
+    /// Returns when a broker last answered on a connection that the client could use.
+    pub(super) fn answered_at(&self) -> Option<Instant> {
+        *self.answered_at.lock()
     }
 
     /// Returns whether a broker has responded to the client's request for a producer id.
@@ -58,6 +70,9 @@ impl Interceptor for Meter {
     fn on_response(&self, response: &Response<'_>) {
         if response.api == ApiKey::INIT_PRODUCER_ID {
             self.has_producer_id.store(true, Ordering::Relaxed);
+        }
+        if response.api != ApiKey::API_VERSIONS {
+            *self.answered_at.lock() = Some(Instant::now());
         }
         self.pacing.lock().handle_response(response.round_trip, response.api == ApiKey::PRODUCE);
     }

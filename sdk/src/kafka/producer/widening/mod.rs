@@ -8,13 +8,15 @@
 //! | `pacing` | Decides the number of clients, and their linger |
 //! | `meter` | Feeds that decision from the brokers' threads |
 //! | `manager` | Opens, prepares and closes the further clients, on a thread that exists only for them |
-//! | `handover` | Moves a topic's partitions once none of its records is in flight |
+//! | `handover` | Moves partitions once their clients have none of the topic's records |
+//! | `lockout` | Notices clients that cannot connect, as under a connection limit |
 //! | `topic` | Sends each record to the client of its partition |
 //!
 //! The first client lives as long as the producer. It makes all requests other than sends, and gets the
 //! records of every topic that has not been shared out.
 
 mod handover;
+mod lockout;
 mod manager;
 mod meter;
 mod pacing;
@@ -74,6 +76,7 @@ struct Shared {
     settings: Settings,
     producer_expiration: OnceLock<Duration>,
     first: Arc<KafkaProducer>,
+    first_meter: Arc<Meter>,
     /// Begins with `first`. Only the manager changes this and `topics`.
     clients: ArcSwap<Vec<Arc<KafkaProducer>>>,
     topics: ArcSwap<HashMap<TopicName, Arc<WideTopic>>>,
@@ -129,6 +132,7 @@ impl WideProducer {
             producer_expiration: OnceLock::new(),
             clients: ArcSwap::from_pointee(vec![Arc::clone(&first)]),
             first,
+            first_meter: Arc::clone(&meter),
             topics: ArcSwap::default(),
             is_wide: AtomicBool::new(false),
             new_topics: Mutex::default(),

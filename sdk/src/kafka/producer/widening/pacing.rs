@@ -55,6 +55,8 @@ pub(super) struct Pacing {
 #[derive(Debug, Clone, Copy)]
 enum Phase {
     Fixed,
+    /// A lockout has interrupted this fixed width until the next trial is due.
+    Suspended(usize),
     Steady,
     /// The last measurement has shown a queue, with this wait.
     Queued(Duration),
@@ -179,6 +181,16 @@ impl Pacing {
         self.sample.is_throttled = true;
     }
 
+    /// Returns to one client for a while, because some clients cannot connect.
+    pub(super) fn handle_lockout(&mut self, now: Instant) {
+        if self.width > 1 {
+            self.back_off(now);
+            let (width, was_fixed) = (self.width, matches!(self.phase, Phase::Fixed));
+            let changing = self.change_to(1, None);
+            self.phase = if was_fixed { Phase::Suspended(width) } else { changing };
+        }
+    }
+
     /// Notes that the driver has moved the partitions that it can move to `width` clients.
     pub(super) fn handle_applied(&mut self, width: usize, now: Instant) {
         if let Phase::Changing(trial) = self.phase
@@ -211,7 +223,11 @@ impl Pacing {
 
     fn next_phase(&mut self, sample: &Sample, now: Instant) -> Phase {
         match self.phase {
-            Phase::Fixed | Phase::Changing(_) => self.phase,
+            Phase::Suspended(width) if now >= self.next_trial => {
+                self.width = width;
+                Phase::Fixed
+            }
+            Phase::Fixed | Phase::Suspended(_) | Phase::Changing(_) => self.phase,
             _ if sample.is_throttled => {
                 self.next_trial = self.next_trial.max(now + MIN_BACKOFF);
                 self.change_to(1, None)
@@ -219,8 +235,7 @@ impl Pacing {
             Phase::Settling(trial) => Phase::Trying(trial),
             Phase::Trying(trial) if !self.has_improved(sample, trial) => Phase::Retrying(trial),
             Phase::Retrying(trial) if !self.has_improved(sample, trial) => {
-                self.next_trial = now + self.backoff;
-                self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
+                self.back_off(now);
                 self.change_to(trial.width, None)
             }
             Phase::Queued(before) if self.may_widen(sample, now) => {
@@ -274,6 +289,11 @@ impl Pacing {
         let intervals = sample.request_interval().zip(trial.request_interval);
         intervals.is_some_and(|(now, before)| now <= before / 2)
             || sample.wait.get().is_some_and(|wait| excess(wait) <= excess(trial.wait) * 3 / 4)
+    }
+
+    fn back_off(&mut self, now: Instant) {
+        self.next_trial = now + self.backoff;
+        self.backoff = (self.backoff * 2).min(MAX_BACKOFF);
     }
 
     fn change_to(&mut self, width: usize, trial: Option<Trial>) -> Phase {
@@ -440,6 +460,22 @@ mod tests {
         simulation.pacing.fix_width(3);
         for load in [DISTANT, Load { per_second: 0, ..DISTANT }, Load { is_throttled: true, ..DISTANT }] {
             assert!(simulation.run(load, 30).iter().all(|width| *width == 3));
+        }
+    }
+
+    #[test]
+    fn each_lockout_keeps_the_producer_narrow_for_longer_whether_or_not_its_width_is_fixed() {
+        for is_fixed in [false, true] {
+            let mut simulation = Simulation::new();
+            if is_fixed {
+                simulation.pacing.fix_width(8);
+            }
+            simulation.run(DISTANT, 5);
+            for seconds in [10, 20, 40] {
+                simulation.pacing.handle_lockout(simulation.now);
+                assert_eq!(simulation.run(DISTANT, seconds - 1).iter().max(), Some(&1));
+                assert_eq!(simulation.run(DISTANT, 3).last(), Some(&8));
+            }
         }
     }
 

@@ -122,6 +122,10 @@ impl WideTopic {
         self.state.lock().held.iter().flatten().cloned().collect()
     }
 
+    pub(super) fn has_leaderless(&self) -> bool {
+        !self.state.lock().leaderless.is_empty()
+    }
+
     pub(super) fn set_leaderless(&self, partitions: Vec<i32>) {
         self.state.lock().leaderless = partitions;
     }
