@@ -139,9 +139,8 @@ fn a_distant_broker_gets_more_clients_until_the_load_ends() {
     while count_clients(&acks(&*producer, load())) == 1 {
         assert!(Instant::now() < deadline, "the producer does not widen");
     }
-    while count_clients(&acks(&*producer, load().take(2))) > 1
-        || !format!("{producer:?}").contains("clients: 1")
-    {
+    while !format!("{producer:?}").contains("clients: 1") {
+        acks(&*producer, load().take(1));
         assert!(Instant::now() < deadline + TIMEOUT, "the producer does not narrow");
     }
 }

@@ -183,9 +183,11 @@ impl Manager {
         let is_explained = self.topics.values().any(|plan| plan.topic.has_leaderless());
         let now = Instant::now();
         let locked_out = self.lockout.update(if is_explained { &[] } else { &clients }, now);
-        if locked_out >= LOCKOUT && self.width > 1 {
-            let cluster = &shared.spec.cluster.name;
-            tracing::warn!(%cluster, "some connections of the producer fail, so it returns to one for each broker");
+        if locked_out >= LOCKOUT {
+            if self.width > 1 {
+                let cluster = &shared.spec.cluster.name;
+                tracing::warn!(%cluster, "some of the producer's connections fail, so it returns to one");
+            }
             shared.pacing.lock().handle_lockout(now);
         }
         if self.width > 1 || locked_out < shared.settings.delivery_timeout || clients[0].is_stalled {

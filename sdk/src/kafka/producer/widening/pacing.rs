@@ -21,8 +21,14 @@ const MIN_QUEUE_TIME: Duration = Duration::from_millis(2);
 const OVERLOAD: u32 = 8;
 /// With requests of this size, a broker that is near is limited by their bytes and not by their number.
 const LARGE_REQUEST: u64 = 16 << 10;
-/// How long half of the clients must have sufficed before the others are closed.
-const CALM: Duration = Duration::from_secs(10);
+/// A queue exists if at least one request in this many takes the last place in its window.
+const FILLING_ONE_IN: u32 = 5;
+/// Half of the clients would suffice if at most one request in this many would fill half of a window.
+const CROWDED_ONE_IN: u32 = 20;
+/// How long half of the clients must have sufficed before the others are closed. Brokers keep the producer id
+/// of a closed client for a day, so this grows to twice the pause between two bursts.
+const MIN_CALM: Duration = Duration::from_secs(30);
+const MAX_CALM: Duration = Duration::from_secs(600);
 /// The time without a trial after one has failed. It doubles with each further failure.
 const MIN_BACKOFF: Duration = Duration::from_secs(10);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
@@ -50,6 +56,9 @@ pub(super) struct Pacing {
     wait: Duration,
     backoff: Duration,
     next_trial: Instant,
+    calm: Duration,
+    /// When the load fell, if the producer has closed clients since its last trial.
+    unneeded_since: Option<Instant>,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -76,8 +85,10 @@ enum Phase {
 struct Trial {
     width: usize,
     wait: Duration,
-    /// The mean time between two requests, if the queue was still growing.
+    /// The mean time between two requests.
     request_interval: Option<Duration>,
+    /// Whether the queue was still growing, and so had not shown its full wait.
+    was_growing: bool,
 }
 
 /// The produce requests of all clients in one measurement.
@@ -118,6 +129,8 @@ impl Pacing {
             wait: Duration::ZERO,
             backoff: MIN_BACKOFF,
             next_trial: now,
+            calm: MIN_CALM,
+            unneeded_since: None,
         }
     }
 
@@ -189,6 +202,7 @@ impl Pacing {
             let changing = self.change_to(1, None);
             self.phase = if was_fixed { Phase::Suspended(width) } else { changing };
         }
+        self.next_trial = self.next_trial.max(now + MIN_BACKOFF);
     }
 
     /// Notes that the driver has moved the partitions that it can move to `width` clients.
@@ -229,42 +243,61 @@ impl Pacing {
             }
             Phase::Fixed | Phase::Suspended(_) | Phase::Changing(_) => self.phase,
             _ if sample.is_throttled => {
+                // The quota may be one that only a wide producer exceeds.
+                if self.width > 1 {
+                    self.back_off(now);
+                }
                 self.next_trial = self.next_trial.max(now + MIN_BACKOFF);
                 self.change_to(1, None)
             }
             Phase::Settling(trial) => Phase::Trying(trial),
             Phase::Trying(trial) if !self.has_improved(sample, trial) => Phase::Retrying(trial),
+            // A queue that outlasts more clients was longer than the first measurements could show.
+            Phase::Retrying(trial) if !self.has_improved(sample, trial) && self.may_widen(sample, now) => {
+                self.change_to(LIMIT, Some(Trial { was_growing: true, ..trial }))
+            }
             Phase::Retrying(trial) if !self.has_improved(sample, trial) => {
                 self.back_off(now);
                 self.change_to(trial.width, None)
             }
-            Phase::Queued(before) if self.may_widen(sample, now) => {
-                let request_interval = sample.request_interval().filter(|_| self.wait >= before * 3 / 2);
-                let trial = Trial { width: self.width, wait: self.wait.min(before), request_interval };
-                self.change_to(self.wider(sample), Some(trial))
-            }
+            Phase::Queued(before) if self.may_widen(sample, now) => self.begin_trial(sample, before, now),
             _ if self.may_widen(sample, now) => Phase::Queued(self.wait),
-            _ if self.width == 1 || sample.crowded * 20 > sample.requests => Phase::Steady,
-            Phase::Calm(since) if now >= since + CALM => {
+            _ if self.width == 1 || sample.crowded * CROWDED_ONE_IN > sample.requests => Phase::Steady,
+            Phase::Calm(since) if now >= since + self.calm => {
                 self.backoff = MIN_BACKOFF;
-                self.change_to(
-                    if sample.crowded == 0 && sample.requests < MIN_REQUESTS { 1 } else { self.width / 2 },
-                    None,
-                )
+                self.unneeded_since.get_or_insert(since);
+                let is_idle = sample.crowded == 0 && sample.requests < MIN_REQUESTS;
+                self.change_to(if is_idle { 1 } else { self.width / 2 }, None)
             }
             Phase::Calm(since) => Phase::Calm(since),
             _ => Phase::Calm(now),
         }
     }
 
+    /// `earlier_wait` is that of the previous measurement, which has shown a queue too.
+    fn begin_trial(&mut self, sample: &Sample, earlier_wait: Duration, now: Instant) -> Phase {
+        if let Some(since) = self.unneeded_since.take() {
+            let pause = now.saturating_duration_since(since);
+            self.calm = if pause < MAX_CALM { (pause * 2).clamp(MIN_CALM, MAX_CALM) } else { MIN_CALM };
+        }
+        let trial = Trial {
+            width: self.width,
+            wait: self.wait.min(earlier_wait),
+            request_interval: sample.request_interval(),
+            was_growing: self.wait >= earlier_wait * 3 / 2,
+        };
+        self.change_to(self.wider(sample), Some(trial))
+    }
+
     fn may_widen(&self, sample: &Sample, now: Instant) -> bool {
         let Some(round_trip) = sample.round_trip.get() else { return false };
         let has_queue = sample.requests >= MIN_REQUESTS
-            && sample.filling * 5 >= sample.requests
+            && sample.filling * FILLING_ONE_IN >= sample.requests
             && self.wait.saturating_sub(round_trip) >= MIN_QUEUE_TIME;
         let is_large = sample.bytes >= LARGE_REQUEST * u64::from(sample.requests);
         let unloaded = if is_large { self.shortest } else { self.usual };
-        has_queue && round_trip <= unloaded * OVERLOAD && self.width < LIMIT && now >= self.next_trial
+        let is_overloaded = round_trip > unloaded * OVERLOAD;
+        has_queue && !is_overloaded && self.width < LIMIT && now >= self.next_trial
     }
 
     /// Each change takes time, so a long queue gets all the clients that it needs at once.
@@ -286,9 +319,10 @@ impl Pacing {
     /// partition gets one request, so it has fallen if the brokers now serve many more requests.
     fn has_improved(&self, sample: &Sample, trial: Trial) -> bool {
         let excess = |wait: Duration| wait.saturating_sub(self.shortest);
+        let waits_less = sample.wait.get().is_some_and(|wait| excess(wait) <= excess(trial.wait) * 3 / 4);
         let intervals = sample.request_interval().zip(trial.request_interval);
-        intervals.is_some_and(|(now, before)| now <= before / 2)
-            || sample.wait.get().is_some_and(|wait| excess(wait) <= excess(trial.wait) * 3 / 4)
+        let serves_twice_as_many = intervals.is_some_and(|(now, before)| now <= before / 2);
+        waits_less || (trial.was_growing && serves_twice_as_many)
     }
 
     fn back_off(&mut self, now: Instant) {
@@ -408,7 +442,7 @@ mod tests {
         let mut simulation = Simulation::new();
         assert_eq!(simulation.run(DISTANT, 1).last(), Some(&8));
         assert!(simulation.run(DISTANT, 600).iter().all(|width| *width == 8));
-        let mut widths = simulation.run(Load { per_second: 80, ..DISTANT }, 60);
+        let mut widths = simulation.run(Load { per_second: 80, ..DISTANT }, 120);
         widths.dedup();
         assert_eq!(widths, [8, 4, 2, 1]);
     }
@@ -421,10 +455,46 @@ mod tests {
     }
 
     #[test]
+    fn a_trial_whose_queue_remains_tries_all_clients() {
+        let mut simulation = Simulation::new();
+        let short_queue = Load { per_second: 10_000, partitions: 3, ..DISTANT };
+        while simulation.measure(short_queue) == 1 {}
+        assert!(simulation.pacing.width() < LIMIT);
+        let widths = simulation.run(Load { partitions: 1000, ..short_queue }, 60);
+        assert_eq!((share_wide(&widths), widths.last()), (100, Some(&LIMIT)));
+    }
+
+    #[test]
+    fn bursts_that_recur_keep_their_clients() {
+        for pause in [13, 52, 280] {
+            let mut simulation = Simulation::new();
+            let mut cycle = |_| {
+                [simulation.run(DISTANT, 8), simulation.run(Load { per_second: 0, ..DISTANT }, pause)]
+                    .concat()
+            };
+            cycle(0);
+            let widths: Vec<_> = (1..6).flat_map(cycle).skip(4).collect();
+            assert_eq!(share_wide(&widths), 100, "with pauses of {pause} s");
+            assert_eq!(simulation.run(Load { per_second: 0, ..DISTANT }, 600).last(), Some(&1));
+        }
+    }
+
+    #[test]
+    fn a_quota_that_only_a_wide_producer_exceeds_gets_ever_fewer_trials() {
+        let mut simulation = Simulation::new();
+        let mut trials = 0;
+        for _ in 0..3600 * 4 {
+            let is_throttled = simulation.pacing.width() > 1;
+            trials += usize::from(simulation.measure(Load { is_throttled, ..DISTANT }) > 1);
+        }
+        assert!((2..=12).contains(&trials), "{trials} trials in an hour");
+    }
+
+    #[test]
     fn an_idle_producer_returns_to_one_client() {
         let mut simulation = Simulation::new();
         simulation.run(DISTANT, 5);
-        assert_eq!(simulation.run(Load { per_second: 0, ..DISTANT }, 11).last(), Some(&1));
+        assert_eq!(simulation.run(Load { per_second: 0, ..DISTANT }, 31).last(), Some(&1));
     }
 
     #[test]
@@ -509,7 +579,7 @@ mod tests {
         fn a_steady_load_reaches_a_steady_width(per_second in 1..2000_u32, network_ms in 1..=50_u32) {
             let mut simulation = Simulation::new();
             let load = Load { per_second, network_ms, ..DISTANT };
-            simulation.run(load, 40);
+            simulation.run(load, 120);
             let widths = simulation.run(load, 30);
             prop_assert!(widths.iter().all(|width| *width == widths[0] && *width <= LIMIT), "{widths:?}");
         }
