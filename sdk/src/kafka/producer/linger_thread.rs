@@ -4,13 +4,15 @@
 //! therefore spends each period either in a flush or asleep. It parks while the client has no records.
 
 use std::{
-    io,
+    io, mem,
     sync::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     thread::{self, Thread},
 };
+
+use parking_lot::Mutex;
 
 use super::{Native, delivery_reports::Counters};
 use crate::{
@@ -23,22 +25,17 @@ use crate::{
 #[derive(Default)]
 pub(super) struct LingerThread {
     peak: AtomicUsize,
-    records: AtomicUsize,
-    batches: AtomicUsize,
+    /// The traffic of this period, apart from its peak, which senders raise without a lock.
+    reported: Mutex<Traffic>,
+    lingers: AtomicBool,
     is_stopped: AtomicBool,
     thread: OnceLock<Thread>,
 }
 
 impl LingerThread {
-    /// `decide` gets the traffic of each period, and returns whether records linger in the next.
-    pub(super) fn start(
-        self: &Arc<Self>,
-        native: Weak<Native>,
-        counters: Arc<Counters>,
-        decide: impl Fn(Traffic) -> bool + Send + 'static,
-    ) -> io::Result<()> {
+    pub(super) fn start(self: &Arc<Self>, native: Weak<Native>, counters: Arc<Counters>) -> io::Result<()> {
         let this = Arc::clone(self);
-        let thread = spawn_detached("zms-linger", move || this.run(&native, &counters, decide))?;
+        let thread = spawn_detached("zms-linger", move || this.run(&native, &counters))?;
         self.thread.get_or_init(|| thread);
         Ok(())
     }
@@ -56,12 +53,21 @@ impl LingerThread {
         }
     }
 
-    pub(super) fn on_reports(&self, reports: &[DeliveryReport]) {
+    /// Notes reports that have not been released yet.
+    pub(super) fn on_reports(&self, native: &Native, reports: &[DeliveryReport]) {
         if self.thread.get().is_some() {
-            let batches = reports.iter().filter(|report| !report.continues_batch).count();
-            self.records.fetch_add(reports.len(), Ordering::Relaxed);
-            self.batches.fetch_add(batches, Ordering::Relaxed);
+            let batches = reports.iter().filter(|report| !report.continues_batch);
+            let mut reported = self.reported.lock();
+            reported.records += reports.len();
+            reported
+                .partitions
+                .extend(batches.filter_map(|it| Some((native.topic_of(it.record())?, it.partition))));
         }
+    }
+
+    /// Returns whether records wait for `linger.ms` now.
+    pub(super) fn lingers(&self) -> bool {
+        self.thread.get().is_none() || self.lingers.load(Ordering::Relaxed)
     }
 
     fn wake(&self) {
@@ -70,7 +76,7 @@ impl LingerThread {
         }
     }
 
-    fn run(&self, native: &Weak<Native>, counters: &Counters, decide: impl Fn(Traffic) -> bool) {
+    fn run(&self, native: &Weak<Native>, counters: &Counters) {
         let mut lingers = false;
         let mut has_sent = false;
         while !self.is_stopped.load(Ordering::SeqCst) {
@@ -92,16 +98,13 @@ impl LingerThread {
             }
             let traffic = self.take_traffic();
             has_sent = traffic.peak > 0;
-            lingers = decide(traffic);
+            lingers = traffic.favors_linger();
+            self.lingers.store(lingers, Ordering::Relaxed);
         }
     }
 
     fn take_traffic(&self) -> Traffic {
-        Traffic {
-            peak: self.peak.swap(0, Ordering::SeqCst),
-            records: self.records.swap(0, Ordering::Relaxed),
-            batches: self.batches.swap(0, Ordering::Relaxed),
-        }
+        Traffic { peak: self.peak.swap(0, Ordering::SeqCst), ..mem::take(&mut *self.reported.lock()) }
     }
 }
 

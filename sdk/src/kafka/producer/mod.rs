@@ -59,7 +59,6 @@ use crate::{
         BlockRecords, EngineError, FailureKind, OpenError, OversizedBatch, Partitioner, ProducerSpec,
         RecordBlock, StagedBlock, TopicInfo, TopicMetadata,
         admin_spec::admin_spec,
-        linger::Traffic,
         staging::{MIN_LINGER, ReportRate, Staging},
     },
     util::thread::spawn_detached,
@@ -226,9 +225,9 @@ impl KafkaProducer {
         self.staging.add(block)
     }
 
-    fn start_linger(&self, decide: impl Fn(Traffic) -> bool + Send + 'static) -> io::Result<()> {
+    fn start_linger(&self) -> io::Result<()> {
         let Some(native) = &*self.native.load() else { return Ok(()) };
-        self.linger_thread.start(Arc::downgrade(native), Arc::clone(&self.counters), decide)
+        self.linger_thread.start(Arc::downgrade(native), Arc::clone(&self.counters))
     }
 
     fn set_producer_expiration(&self, expiration: Duration) {

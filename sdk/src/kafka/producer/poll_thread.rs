@@ -182,7 +182,7 @@ impl PollThread {
         if let Some(stall) = &mut self.stall {
             stall.on_reports(&self.native, &self.pauses, reports);
         }
-        self.linger_thread.on_reports(reports);
+        self.linger_thread.on_reports(&self.native, reports);
         self.handler.complete(&self.native, reports);
         count
     }

@@ -9,7 +9,7 @@ use super::error::{ProducerConfigError, invalid};
 #[non_exhaustive]
 pub enum Profile {
     /// No acknowledged message is lost, and retries keep order: `acks=all`, idempotence, 30 s delivery
-    /// timeout. A message waits up to 5 ms for others only while that makes batches larger, unless you set
+    /// timeout. A message waits up to 5 ms for others only where that halves the requests, unless you set
     /// `linger.ms`.
     #[default]
     Durable,

@@ -3,11 +3,12 @@
 use std::mem;
 
 use tokio::time::Instant;
+use zms_core::metadata::name::TopicName;
 
-use crate::engine::linger::{AdaptiveLinger, PERIOD, Traffic};
+use crate::engine::linger::{PERIOD, Traffic};
 
 pub(super) struct LingerPeriods {
-    linger: AdaptiveLinger,
+    lingers: bool,
     /// The traffic of the current period so far.
     pub(super) traffic: Traffic,
     ends_at: Instant,
@@ -15,19 +16,24 @@ pub(super) struct LingerPeriods {
 
 impl LingerPeriods {
     pub(super) fn new(now: Instant) -> Self {
-        Self { linger: AdaptiveLinger::default(), traffic: Traffic::default(), ends_at: now }
+        Self { lingers: false, traffic: Traffic::default(), ends_at: now }
+    }
+
+    pub(super) fn note_batch(&mut self, topic: TopicName, queue: usize) {
+        // With a fixed linger no period ever ends, and the set would grow with each topic.
+        if Instant::now() < self.ends_at + PERIOD {
+            self.traffic.partitions.insert((topic, i32::try_from(queue).unwrap_or(i32::MAX)));
+        }
     }
 
     /// Ends the periods that are over, and returns whether records wait in the current one.
     pub(super) fn lingers(&mut self, now: Instant) -> bool {
         if now >= self.ends_at {
-            self.linger.end_period(mem::take(&mut self.traffic));
-            if now >= self.ends_at + PERIOD {
-                self.linger.end_period(Traffic::default());
-            }
+            let has_paused = now >= self.ends_at + PERIOD;
+            self.lingers = mem::take(&mut self.traffic).favors_linger() && !has_paused;
             self.ends_at = now + PERIOD;
         }
-        self.linger.lingers()
+        self.lingers
     }
 }
 
@@ -41,7 +47,7 @@ mod tests {
             let start = Instant::now();
             let mut periods = LingerPeriods::new(start);
             assert!(!periods.lingers(start));
-            periods.traffic = Traffic { peak: 1_000, records: 10_000, batches: 100 };
+            periods.traffic = Traffic { peak: 1_000, records: 10_000, ..Traffic::default() };
             assert!(!periods.lingers(start + PERIOD / 2));
             assert_eq!(periods.lingers(start + pause), lingers);
         }

@@ -159,8 +159,8 @@ impl Sender {
         let Some(topic) = self.topics.get_mut(name) else { return };
         match event {
             Event::Route(_, route) => topic.apply_route(route, Instant::now(), &mut self.reporter),
-            Event::Sent(_, queue, result) => {
-                self.linger.traffic.batches += 1;
+            Event::Sent(name, queue, result) => {
+                self.linger.note_batch(name, queue);
                 topic.apply_result(queue, result, Instant::now(), &mut self.reporter);
             }
         }

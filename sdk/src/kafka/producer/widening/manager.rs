@@ -297,7 +297,6 @@ impl Manager {
     fn open_client(&mut self, position: usize, identity: Option<&IdentityCheck>) -> Result<(), EngineError> {
         let shared = &*self.shared;
         let meter = Meter::new(position, Arc::clone(&shared.pacing));
-        meter.producer.get_or_init(|| shared.this.clone());
         let opened = KafkaProducer::open(
             &shared.spec,
             &shared.tokens,
@@ -307,10 +306,9 @@ impl Manager {
         );
         let client = Arc::new(opened.map_err(|error| failure(FailureKind::Other, error.to_string()))?);
         shared.producer_expiration.get().inspect(|it| client.set_producer_expiration(**it));
-        if shared.pacing.lock().adapts_linger() {
-            shared
-                .start_linger(&client, meter.client)
-                .map_err(|it| failure(FailureKind::Other, it.to_string()))?;
+        meter.attach(shared.this.clone(), &client);
+        if shared.adapts_linger.load(Ordering::Relaxed) {
+            client.start_linger().map_err(|it| failure(FailureKind::Other, it.to_string()))?;
         }
         let client = FurtherClient { client, meter, prepared: HashMap::new(), brokers: HashSet::new() };
         match self.further.get_mut(position - 1) {

@@ -12,7 +12,10 @@ use std::{
 use parking_lot::Mutex;
 
 use super::{Shared, pacing::Pacing};
-use crate::kafka::ffi::{ApiKey, EarlyReport, ErrorCode, Interceptor, Response};
+use crate::kafka::{
+    ffi::{ApiKey, EarlyReport, ErrorCode, Interceptor, Response},
+    producer::{KafkaProducer, linger_thread::LingerThread},
+};
 
 thread_local! {
     /// The produce requests in flight on the connection of this thread.
@@ -23,7 +26,8 @@ pub(super) struct Meter {
     /// The client's position among those of the producer.
     pub(super) client: usize,
     pub(super) pacing: Arc<Mutex<Pacing>>,
-    pub(super) producer: OnceLock<Weak<Shared>>,
+    producer: OnceLock<Weak<Shared>>,
+    linger: OnceLock<Arc<LingerThread>>,
     has_producer_id: AtomicBool,
     answered_at: Mutex<Option<Instant>>,
 }
@@ -34,9 +38,16 @@ impl Meter {
             client,
             pacing,
             producer: OnceLock::new(),
+            linger: OnceLock::new(),
             has_producer_id: AtomicBool::new(false),
             answered_at: Mutex::new(None),
         })
+    }
+
+    /// Names the client that has been opened with this meter, and its producer.
+    pub(super) fn attach(&self, producer: Weak<Shared>, client: &KafkaProducer) {
+        self.producer.get_or_init(|| producer);
+        self.linger.get_or_init(|| Arc::clone(&client.linger_thread));
     }
 
     /// Returns when a broker last answered on a connection that the client could use.
@@ -84,7 +95,7 @@ impl Interceptor for Meter {
         let mut pacing = self.pacing.lock();
         let before = pacing.width();
         if let Some(age) = report.message.age().filter(|_| report.message.error().is_none()) {
-            pacing.handle_batch(self.client, age);
+            pacing.handle_batch(age, self.linger.get().is_none_or(|it| it.lingers()));
         }
         pacing.handle_time(Instant::now());
         let has_changed = pacing.width() != before;

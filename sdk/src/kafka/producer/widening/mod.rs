@@ -5,7 +5,7 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `pacing` | Decides the number of clients, and their linger |
+//! | `pacing` | Decides the number of clients |
 //! | `meter` | Feeds that decision from the brokers' threads |
 //! | `manager` | Opens, prepares and closes the further clients, on a thread that exists only for them |
 //! | `handover` | Moves partitions once their clients have none of the topic's records |
@@ -87,6 +87,7 @@ struct Shared {
     /// The records that the topics hold.
     held: AtomicUsize,
     pacing: Arc<Mutex<Pacing>>,
+    adapts_linger: AtomicBool,
     is_random: AtomicBool,
     manager: Mutex<Option<Thread>>,
     is_closed: AtomicBool,
@@ -139,11 +140,12 @@ impl WideProducer {
             partition_counts: DashMap::with_shard_amount(2),
             held: AtomicUsize::new(0),
             pacing,
+            adapts_linger: AtomicBool::new(false),
             is_random: AtomicBool::new(false),
             manager: Mutex::new(None),
             is_closed: AtomicBool::new(false),
         });
-        meter.producer.get_or_init(|| Arc::downgrade(&shared));
+        meter.attach(Arc::downgrade(&shared), &shared.first);
         let producer = Self(shared);
         if let Some(connections) = connections_for_tests() {
             producer.set_connections(connections);
@@ -201,8 +203,8 @@ impl ProducerClient for WideProducer {
     }
 
     fn adapt_linger(&self) -> io::Result<()> {
-        self.0.pacing.lock().adapt_linger();
-        self.0.start_linger(&self.0.first, 0)
+        self.0.adapts_linger.store(true, Ordering::Relaxed);
+        self.0.first.start_linger()
     }
 
     fn set_connections(&self, connections: Connections) {
@@ -304,11 +306,6 @@ impl fmt::Debug for WideProducer {
 impl Shared {
     fn is_closed(&self) -> bool {
         self.is_closed.load(Ordering::SeqCst)
-    }
-
-    fn start_linger(&self, client: &KafkaProducer, position: usize) -> io::Result<()> {
-        let pacing = Arc::clone(&self.pacing);
-        client.start_linger(move |traffic| pacing.lock().end_period(position, traffic))
     }
 
     /// Notes a partition count that the first client has received.

@@ -1,12 +1,10 @@
-//! Decides how many clients a producer uses, and whether each of them lingers.
+//! Decides how many clients a producer uses.
 //!
 //! A connection allows a few requests at a time, called its window. If requests often fill the window, and
 //! batches wait for a place in it, more clients may shorten that wait. They do not if the broker itself is
 //! the limit, so every increase is a trial that is undone unless the wait falls.
 
 use std::time::{Duration, Instant};
-
-use crate::engine::linger::{AdaptiveLinger, Traffic};
 
 /// The most clients that a producer chooses by itself.
 pub(super) const LIMIT: usize = 8;
@@ -42,8 +40,6 @@ const MAX_BACKOFF: Duration = Duration::from_secs(600);
 pub(super) struct Pacing {
     window: usize,
     linger: Duration,
-    /// By client. It is empty if the linger is fixed.
-    lingers: Vec<AdaptiveLinger>,
     width: usize,
     phase: Phase,
     sample: Sample,
@@ -119,7 +115,6 @@ impl Pacing {
         Self {
             window,
             linger,
-            lingers: Vec::new(),
             width: 1,
             phase: Phase::Fixed,
             sample: Sample::default(),
@@ -143,14 +138,6 @@ impl Pacing {
         self.width = width;
     }
 
-    pub(super) fn adapt_linger(&mut self) {
-        self.lingers.push(AdaptiveLinger::default());
-    }
-
-    pub(super) fn adapts_linger(&self) -> bool {
-        !self.lingers.is_empty()
-    }
-
     pub(super) fn width(&self) -> usize {
         self.width
     }
@@ -158,15 +145,6 @@ impl Pacing {
     /// Returns the mean wait of a batch in the last measurement.
     pub(super) fn wait(&self) -> Duration {
         self.wait + self.linger
-    }
-
-    /// Ends a period of one client's linger, and returns whether it lingers in the next one.
-    pub(super) fn end_period(&mut self, client: usize, traffic: Traffic) -> bool {
-        if self.lingers.len() <= client {
-            self.lingers.resize_with(client + 1, AdaptiveLinger::default);
-        }
-        self.lingers[client].end_period(traffic);
-        self.lingers[client].lingers()
     }
 
     /// Notes a produce request. `in_flight` counts those of its connection, including itself.
@@ -185,9 +163,8 @@ impl Pacing {
     }
 
     /// Notes the acknowledgement of a batch whose first record has this `age`.
-    pub(super) fn handle_batch(&mut self, client: usize, age: Duration) {
-        let lingers = !self.adapts_linger() || self.lingers.get(client).is_some_and(|it| it.lingers());
-        self.sample.wait.add(if lingers { age.saturating_sub(self.linger) } else { age });
+    pub(super) fn handle_batch(&mut self, age: Duration, has_lingered: bool) {
+        self.sample.wait.add(if has_lingered { age.saturating_sub(self.linger) } else { age });
     }
 
     pub(super) fn handle_throttle(&mut self) {
@@ -213,8 +190,6 @@ impl Pacing {
             self.phase = trial.map_or(Phase::Steady, Phase::Settling);
             self.sample = Sample::default();
             self.sample_began = now;
-            // Each client has other traffic now.
-            self.lingers.fill(AdaptiveLinger::default());
         }
     }
 
@@ -421,7 +396,7 @@ mod tests {
             for _ in 0..rate / 4 {
                 self.pacing.handle_request(in_flight, load.bytes);
                 self.pacing.handle_response(round_trip, true);
-                self.pacing.handle_batch(0, self.queue + round_trip);
+                self.pacing.handle_batch(self.queue + round_trip, false);
             }
             if load.is_throttled {
                 self.pacing.handle_throttle();
@@ -559,7 +534,7 @@ mod tests {
             for _ in 0..100 {
                 pacing.handle_request(WINDOW, 700);
                 pacing.handle_response(Duration::from_millis(1), true);
-                pacing.handle_batch(0, linger + Duration::from_millis(1));
+                pacing.handle_batch(linger + Duration::from_millis(1), true);
             }
             pacing.handle_time(start + MEASUREMENT * measurement);
             assert_eq!(pacing.width(), 1);
