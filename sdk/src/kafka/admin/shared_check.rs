@@ -136,7 +136,7 @@ mod tests {
     fn connections_that_made_room_for_a_check_take_only_its_match() {
         for (verdict, expected) in [(Verdict::Verified, Verdict::Verified), (Verdict::Denied, refused())] {
             let shared = Arc::<SharedCheck>::default();
-            let (finish, finished) = mpsc::channel();
+            let (finish, finished) = mpsc::sync_channel(1);
             assert_eq!(shared.verdict(HASTY, move || finished.recv().unwrap()), None);
             assert_eq!(shared.verdict(HASTY, refused), None);
             let returned = Waiter { gave_up_at: Some(Instant::now()), ..PATIENT };

@@ -20,6 +20,9 @@ use crate::{
 /// How long to wait for the registry before new records are sent to the same cluster again. A registry outage must not
 /// stop sending, and one oversized record must not block the others.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for records that name a missing partition. That is almost always their sender's mistake, which must
+/// not hold the topic's other records for long.
+const PARTITION_REFRESH_TIMEOUT: Duration = Duration::from_millis(200);
 /// The least time between two reads of the route.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -27,15 +30,18 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 pub(super) async fn review(cutover: Arc<Cutover>) {
     let pipeline = &cutover.pipeline;
     tracing::warn!(topic = %pipeline.name, "the cluster rejected a record; checking whether the topic has migrated");
+    let mut is_topic_missing = false;
     loop {
+        let is_of_partitions = !is_topic_missing && pipeline.lacks_only_named_partitions();
+        let patience = if is_of_partitions { PARTITION_REFRESH_TIMEOUT } else { REFRESH_TIMEOUT };
         let is_fresh = match cutover.writer() {
-            Some(writer) => timeout(REFRESH_TIMEOUT, writer.refresh()).await.is_ok(),
+            Some(writer) => timeout(patience, writer.refresh()).await.is_ok(),
             None => true,
         };
         let mut state = cutover.state.lock().await;
-        match state.route.clone().filter(|_| is_fresh) {
+        match state.route.clone().filter(|_| is_fresh || is_of_partitions) {
             _ if retry_oversized(&cutover, &mut state, is_fresh).await => {}
-            Some(_) if retry_denied(pipeline).await => {}
+            Some(_) if retry_denied(pipeline, is_fresh, &mut is_topic_missing).await => {}
             // The route is current, so a rejection by its cluster is final. All other records are sent again.
             Some(route) => {
                 pipeline.fail_rejected(&route);
@@ -79,7 +85,11 @@ async fn retry_oversized(cutover: &Cutover, state: &mut CutoverState, is_route_c
 
 /// Sends the records that the current cluster has denied, or has no topic or partition for, once more with fresh
 /// metadata. Returns whether their outcome is still open.
-async fn retry_denied(pipeline: &Arc<TopicPipeline>) -> bool {
+async fn retry_denied(
+    pipeline: &Arc<TopicPipeline>,
+    is_route_current: bool,
+    is_topic_missing: &mut bool,
+) -> bool {
     let Some(active) = pipeline.active_owned() else { return false };
     match pipeline.prepare_denial_retry(&active) {
         DenialRetry::Later => true,
@@ -88,7 +98,10 @@ async fn retry_denied(pipeline: &Arc<TopicPipeline>) -> bool {
                 pipeline.release().await;
                 true
             }
-            Err(error) if error.kind == FailureKind::UnknownTopic => active.may_have_stale_metadata(),
+            Err(error) if error.kind == FailureKind::UnknownTopic => {
+                *is_topic_missing = true;
+                active.may_have_stale_metadata() || !is_route_current
+            }
             // Without a response, nothing confirms the refusal. The records wait until their deadlines.
             Err(error) => matches!(error.kind, FailureKind::Unreachable | FailureKind::QueueFull),
         },

@@ -124,7 +124,7 @@ impl HoldState {
         {
             return Some(record);
         }
-        if attempt.error.is_refusal_of_topic() || attempt.oversized.is_some() {
+        if attempt.error.kind.is_refusal_of_topic() || attempt.oversized.is_some() {
             self.retries.refused_by = Some(attempt.cluster.clone());
         }
         if matches!(self.reason, HoldReason::Open | HoldReason::Switching(_) | HoldReason::ClientFailed) {
@@ -144,7 +144,9 @@ impl HoldState {
         if !matches!(self.reason, HoldReason::Rejected(_) | HoldReason::Open) {
             return DenialRetry::No;
         }
-        if self.retries.refused_by.as_ref() == Some(active.cluster()) && !active.binding.is_idle() {
+        // The client refuses the records in flight too, unless it only lacks a partition that some have named.
+        let expects_more = !active.binding.is_idle() && !self.retries.lacks_only_named_partitions();
+        if self.retries.refused_by.as_ref() == Some(active.cluster()) && expects_more {
             return DenialRetry::Later;
         }
         if !self.retries.mark_denied_for_retry(active.cluster()) {

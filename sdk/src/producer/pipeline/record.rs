@@ -92,6 +92,10 @@ impl PreviousAttempt {
         !self.is_in_doubt && self.error.kind.is_refusal_of_topic() || self.is_of_missing_topic()
     }
 
+    pub(super) fn is_of_missing_partition(&self) -> bool {
+        self.error.kind == FailureKind::UnknownTopic && !self.error.is_refusal_of_topic() && !self.is_in_doubt
+    }
+
     pub(super) fn is_of_missing_topic(&self) -> bool {
         self.error.kind == FailureKind::UnknownTopic && self.error.is_refusal_of_topic()
     }

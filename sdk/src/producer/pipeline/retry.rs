@@ -46,7 +46,7 @@ pub(crate) enum DenialRetry {
 pub(super) struct RetryQueue {
     pub(super) records: HoldQueue<PendingRecord>,
     pub(super) recalled: RecalledQueue,
-    /// The cluster that has refused the whole topic, or an oversized batch, since the last release began.
+    /// The cluster that has refused the topic, a partition or an oversized batch, since the last release began.
     pub(super) refused_by: Option<ClusterName>,
     /// The last record of each partition that was acknowledged while those of an oversized batch were queued.
     pub(super) acknowledged: HashMap<i32, u64>,
@@ -110,6 +110,17 @@ impl RetryQueue {
             self.confirmed = Some(ConfirmedRejection { cluster: cluster.clone(), size, kind, until });
         }
         rejected
+    }
+
+    /// Returns whether each record names a partition that its client does not know.
+    pub(super) fn lacks_only_named_partitions(&mut self) -> bool {
+        let names_missing = |record: &&mut PendingRecord| {
+            let previous = record.context.attempt.previous.as_deref();
+            record.message.partition.is_some()
+                && previous.is_some_and(PreviousAttempt::is_of_missing_partition)
+        };
+        let count = self.records.iter_mut().filter(names_missing).count();
+        count > 0 && count == self.len()
     }
 
     pub(super) fn forget_confirmed_denial(&mut self) {

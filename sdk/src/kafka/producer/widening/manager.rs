@@ -195,7 +195,9 @@ impl Manager {
         }
         let given_up: Vec<_> =
             (1..clients.len()).filter(|position| clients[*position].is_cut_off()).collect();
-        given_up.iter().for_each(|position| self.stalls.remove_client(*position));
+        for position in &given_up {
+            self.stalls.remove_client(*position);
+        }
         given_up
     }
 

@@ -76,6 +76,11 @@ impl TopicPipeline {
         self.state.lock().try_end_review()
     }
 
+    /// Returns whether each rejected record names a partition that its client does not know.
+    pub(crate) fn lacks_only_named_partitions(&self) -> bool {
+        self.state.lock().retries.lacks_only_named_partitions()
+    }
+
     /// Holds the topic for one retry of the records that the cluster of `active` has denied.
     pub(crate) fn prepare_denial_retry(&self, active: &ActiveRoute) -> DenialRetry {
         let mut state = self.state.lock();

@@ -27,12 +27,19 @@ async fn a_missing_permission_fails_after_one_retry() {
     fixture.sends_to("a").await;
 }
 
+fn lack_partition(fixture: &MigrationFixture, times: usize) {
+    let refusals = vec![failure(FailureKind::UnknownTopic, "partition 9 does not exist"); times];
+    fixture.engine().cluster("a").refusals.lock().extend(refusals);
+}
+
 #[tokio::test(start_paused = true)]
-async fn a_missing_partition_fails_without_the_registry_and_holds_no_other_send() {
+async fn a_missing_partition_fails_within_a_second_without_the_registry() {
     let fixture = MigrationFixture::on("a").await;
     fixture.session.disconnect();
-    fixture.engine().cluster("a").refuse_next(FailureKind::UnknownTopic, "partition 9 does not exist");
+    lack_partition(&fixture, 2);
+    let began = Instant::now();
     let error = fixture.producer.send(message("one").partition(9)).await.unwrap_err();
     assert!(matches!(error, SendError::NotSent { kind: FailureKind::UnknownTopic, .. }), "{error}");
-    assert_eq!(fixture.base.producers.stats().returned, 0);
+    fixture.sends_to("a").await;
+    assert!(began.elapsed() < Duration::from_secs(1), "{:?}", began.elapsed());
 }
