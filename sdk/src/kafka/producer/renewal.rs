@@ -5,9 +5,10 @@
 //! Its oldest record then expires, which starts a new producer epoch, and the rest is stored again. New sends
 //! keep the oldest record at its deadline, so this goes on for as long as the broker is slow.
 //!
-//! When a request and a record time out together, the producer therefore takes all records out of librdkafka.
-//! Those that may be stored, and those with little time left, fail. The others are enqueued again, which gives
-//! their requests a whole timeout. The producer then watches their original deadlines by itself.
+//! When a record expires while nothing is acknowledged, or together with a request, the producer therefore
+//! takes all records out of librdkafka. Those that may be stored, and those with little time left, fail. The
+//! others are enqueued again, which gives their requests a whole timeout. The producer then watches their
+//! original deadlines by itself.
 
 use std::{
     collections::HashMap,
@@ -31,6 +32,7 @@ pub(super) struct Renewal {
     delivery_timeout: Duration,
     /// When a record last expired in librdkafka.
     expired_at: Option<Instant>,
+    acknowledged_at: Option<Instant>,
     /// Set while the client waits for its requests in flight, which a purge could cut off.
     is_draining: bool,
     is_closed: bool,
@@ -51,6 +53,7 @@ impl Renewal {
         Self {
             delivery_timeout,
             expired_at: None,
+            acknowledged_at: None,
             is_draining: false,
             is_closed: false,
             renewed: HashMap::new(),
@@ -62,6 +65,9 @@ impl Renewal {
     pub(super) fn on_reports(&mut self, reports: &mut [DeliveryReport]) {
         if reports.iter().any(|report| report.error == Some(ErrorCode::MESSAGE_TIMED_OUT)) {
             self.expired_at = Some(Instant::now());
+        }
+        if reports.iter().any(|report| report.error.is_none()) {
+            self.acknowledged_at = Some(Instant::now());
         }
         if !self.renewed.is_empty() {
             for report in reports {
@@ -139,7 +145,12 @@ impl Renewal {
         }
         let is_overdue = self.next_deadline.is_some_and(|deadline| Instant::now() >= deadline);
         let is_recent = |at: Option<Instant>| at.is_some_and(|at| at.elapsed() < TOGETHER);
-        is_overdue || (is_recent(self.expired_at) && is_recent(native.last_request_timeout()))
+        let is_cycle = is_recent(self.expired_at) && is_recent(native.last_request_timeout());
+        // While nothing is acknowledged, a renewal delays no other send, and saves the first request after the
+        // outage. Later ones follow from the deadlines.
+        let is_silent = self.acknowledged_at.is_none_or(|at| at.elapsed() >= self.delivery_timeout / 2);
+        let is_outage = is_recent(self.expired_at) && is_silent && self.renewed.is_empty();
+        is_overdue || is_cycle || (is_outage && native.enqueued_records() > 0)
     }
 
     /// Enqueues the purged records again in their order, or turns their reports into timeouts.
