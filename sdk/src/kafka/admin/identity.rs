@@ -14,7 +14,7 @@ use zms_core::metadata::ClusterSpec;
 
 use super::{
     KafkaAdmin,
-    shared_check::{SharedCheck, Verdict, Waiter},
+    shared_check::{SharedCheck, Verdict},
 };
 use crate::{
     engine::{ClusterAdmin, EngineError, FailureKind, OpenError, admin_spec::admin_spec},
@@ -33,10 +33,10 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the check before a client opens covers its first connection to each broker.
 const OPEN_CHECK_VALIDITY: Duration = Duration::from_secs(10);
-/// A check usually takes a few round trips, and a login adds some. One that takes longer than the sum of these
-/// may lack a place under a connection limit.
+/// A check takes about four round trips. One that takes longer than the sum of these may lack a place under a
+/// connection limit.
 const MIN_PATIENCE: Duration = Duration::from_secs(2);
-const PATIENCE_ROUND_TRIPS: u32 = 10;
+const PATIENCE_ROUND_TRIPS: u32 = 4;
 /// librdkafka starts every connection with this version of `ApiVersions` or a later one, and repeats the
 /// request with version 0 for an old broker.
 const FIRST_REQUEST_VERSION: i16 = 3;
@@ -188,8 +188,6 @@ struct Brokers {
     addresses: HashMap<String, String>,
     /// The names of those that have connected while the first check was valid.
     connected: HashSet<String>,
-    /// By name, when a connection has ended for lack of a verdict.
-    gave_up_at: HashMap<String, Instant>,
     /// By address. These references keep a verdict for the next connection.
     checks: HashMap<String, Arc<SharedCheck>>,
 }
@@ -218,34 +216,34 @@ impl Interceptor for ConnectionCheck {
         let mut brokers = self.brokers.lock();
         let address = brokers.locate(&name);
         let is_recent = self.check.verified_at.is_some_and(|at| at.elapsed() < OPEN_CHECK_VALIDITY);
-        if is_recent && brokers.connected.insert(name.clone()) {
+        if is_recent && brokers.connected.insert(name) {
             return;
         }
         let bootstrap = address.unwrap_or_else(|| self.check.cluster.bootstrap.clone());
         let target = ClusterSpec { bootstrap: bootstrap.clone(), ..self.check.cluster.clone() };
         let shared = Arc::clone(brokers.checks.entry(bootstrap).or_insert_with(|| SharedCheck::of(&target)));
-        let waiter = Waiter {
-            patience: (MIN_PATIENCE + response.round_trip * PATIENCE_ROUND_TRIPS).min(CONNECTION_TIMEOUT),
-            gave_up_at: brokers.gave_up_at.remove(&name),
-        };
+        let patience = (MIN_PATIENCE + response.round_trip * PATIENCE_ROUND_TRIPS).min(CONNECTION_TIMEOUT);
         drop(brokers);
         let (check, checked) = (self.check.share(), target.clone());
-        let refusal = match shared.verdict(waiter, move || check.verify(&checked)) {
+        let verdict = shared.verdict(patience, move || check.verify(&checked));
+        let is_pending = verdict.is_none();
+        let refusal = match verdict {
             // After a denial, the broker rejects the same credentials on the connection, which reports that.
             Some(Verdict::Verified | Verdict::Denied) => None,
             Some(Verdict::Refused(reason)) => Some(reason),
-            None => {
-                self.brokers.lock().gave_up_at.insert(name, Instant::now());
-                Some(unverified(
-                    &target,
-                    "a second connection has no answer yet; is there a connection limit?",
-                ))
-            }
+            None => Some(unverified(
+                &target,
+                "a second connection has no answer yet; is there a connection limit?",
+            )),
         };
         if let Some(reason) = &refusal {
             response.disconnect();
             self.log.warn("cluster id", reason);
         }
         self.monitor.set_refusal(refusal);
+        if is_pending {
+            // librdkafka would reconnect at once, and take the place that the check needs.
+            shared.await_end(CONNECTION_TIMEOUT);
+        }
     }
 }

@@ -18,8 +18,9 @@ use crate::util::thread::spawn_detached;
 /// which cannot log in delays no other.
 static CHECKS: LazyLock<Mutex<HashMap<ClusterSpec, Weak<SharedCheck>>>> = LazyLock::new(Mutex::default);
 
-/// How long a result waits for a connection that has ended to make room. It covers the reconnect backoff.
-const RECONNECT_VALIDITY: Duration = Duration::from_secs(10);
+/// How long a match serves new connections, if others have had to end to make room for its check. Clients need
+/// several attempts to return then, and a check for each would lack a place again.
+const CONTENDED_VALIDITY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Verdict {
@@ -38,16 +39,15 @@ pub(super) struct SharedCheck {
 #[derive(Default)]
 struct State {
     running_since: Option<Instant>,
-    last: Option<(Verdict, Instant)>,
+    /// Whether a connection has given up waiting for the running check.
+    is_contended: bool,
+    last: Option<Finished>,
 }
 
-/// A connection that waits for a verdict.
-#[derive(Clone, Copy)]
-pub(super) struct Waiter {
-    /// How long after its start a check may keep this connection waiting.
-    pub(super) patience: Duration,
-    /// When the client's previous connection to this broker ended for lack of a verdict.
-    pub(super) gave_up_at: Option<Instant>,
+struct Finished {
+    verdict: Verdict,
+    at: Instant,
+    was_contended: bool,
 }
 
 impl SharedCheck {
@@ -62,20 +62,20 @@ impl SharedCheck {
     }
 
     /// Returns the verdict for a connection that has just been made, and starts `check` if that takes a new
-    /// one. Returns `None` if the connection should end, so that the check can have its place.
+    /// one. Returns `None` once the check has run for `patience`. The connection should end then, so that the
+    /// check can have its place.
     pub(super) fn verdict(
         self: &Arc<Self>,
-        waiter: Waiter,
+        patience: Duration,
         check: impl FnOnce() -> Verdict + Send + 'static,
     ) -> Option<Verdict> {
         let connected_at = Instant::now();
         let mut check = Some(check);
         let mut state = self.state.lock();
         loop {
-            if let Some((verdict, ended_at)) = &state.last {
-                let was_awaited = waiter.gave_up_at.is_some_and(|at| at <= *ended_at)
-                    && ended_at.elapsed() < RECONNECT_VALIDITY;
-                let is_current = *ended_at >= connected_at;
+            if let Some(Finished { verdict, at, was_contended }) = &state.last {
+                let was_awaited = *was_contended && at.elapsed() < CONTENDED_VALIDITY;
+                let is_current = *at >= connected_at;
                 let is_own = check.is_none();
                 let applies = match verdict {
                     Verdict::Verified => is_current || was_awaited,
@@ -94,9 +94,20 @@ impl SharedCheck {
                     Err(error) => return Some(Verdict::Refused(format!("cannot start a thread: {error}"))),
                 },
             };
-            if self.ended.wait_until(&mut state, began + waiter.patience).timed_out() {
+            if self.ended.wait_until(&mut state, began + patience).timed_out()
+                && state.running_since.is_some()
+            {
+                state.is_contended = true;
                 return None;
             }
+        }
+    }
+
+    /// Waits for the end of the running check, for at most `timeout`.
+    pub(super) fn await_end(&self, timeout: Duration) {
+        let mut state = self.state.lock();
+        if state.running_since.is_some() {
+            self.ended.wait_for(&mut state, timeout);
         }
     }
 
@@ -104,7 +115,9 @@ impl SharedCheck {
         let this = Arc::clone(self);
         let run = move || {
             let verdict = check();
-            *this.state.lock() = State { running_since: None, last: Some((verdict, Instant::now())) };
+            let mut state = this.state.lock();
+            let finished = Finished { verdict, at: Instant::now(), was_contended: state.is_contended };
+            *state = State { last: Some(finished), ..State::default() };
             this.ended.notify_all();
         };
         spawn_detached("zms-verify", run).map(drop)
@@ -117,8 +130,8 @@ mod tests {
 
     use super::*;
 
-    const PATIENT: Waiter = Waiter { patience: Duration::from_secs(60), gave_up_at: None };
-    const HASTY: Waiter = Waiter { patience: Duration::ZERO, gave_up_at: None };
+    const PATIENT: Duration = Duration::from_secs(60);
+    const HASTY: Duration = Duration::ZERO;
 
     fn refused() -> Verdict {
         Verdict::Refused("another cluster".to_owned())
@@ -139,9 +152,8 @@ mod tests {
             let (finish, finished) = mpsc::sync_channel(1);
             assert_eq!(shared.verdict(HASTY, move || finished.recv().unwrap()), None);
             assert_eq!(shared.verdict(HASTY, refused), None);
-            let returned = Waiter { gave_up_at: Some(Instant::now()), ..PATIENT };
             finish.send(verdict).unwrap();
-            assert_eq!(shared.verdict(returned, refused), Some(expected));
+            assert_eq!(shared.verdict(PATIENT, refused), Some(expected));
         }
     }
 }
