@@ -35,7 +35,7 @@ const CONNECTION_TIMEOUT: Duration = Duration::from_secs(10);
 const OPEN_CHECK_VALIDITY: Duration = Duration::from_secs(10);
 /// A check takes about four round trips. One that takes longer than the sum of these may lack a place under a
 /// connection limit.
-const MIN_PATIENCE: Duration = Duration::from_secs(2);
+const MIN_PATIENCE: Duration = Duration::from_secs(1);
 const PATIENCE_ROUND_TRIPS: u32 = 4;
 /// librdkafka starts every connection with this version of `ApiVersions` or a later one, and repeats the
 /// request with version 0 for an old broker.

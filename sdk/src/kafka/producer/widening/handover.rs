@@ -43,7 +43,9 @@ impl Stalls {
     }
 
     pub(super) fn update(&mut self, shared: &Shared) {
-        if self.checked_at.elapsed() >= patience(shared) {
+        // The late acknowledgements after a stall raise the usual wait, which must not hide its end.
+        let interval = if self.is_empty() { patience(shared) } else { MIN_PATIENCE };
+        if self.checked_at.elapsed() >= interval {
             let clients = shared.clients.load_full();
             let older =
                 clients.iter().zip(&self.newest).enumerate().flat_map(|(position, (client, newest))| {

@@ -174,7 +174,7 @@ impl Manager {
         let further = self.further.iter().map(|it| (&it.client, &it.meter));
         let state = |(client, meter): (&Arc<KafkaProducer>, &Arc<Meter>)| ClientState {
             is_stalled: self.stalls.has_client(meter.client),
-            has_connection_errors: client.monitor.has_errors(),
+            has_connection_errors: client.monitor.has_errors() || meter.is_reconnecting(),
             answered_at: meter.answered_at(),
         };
         let clients: Vec<_> =

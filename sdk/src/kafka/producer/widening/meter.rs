@@ -6,7 +6,7 @@ use std::{
         Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
@@ -16,6 +16,9 @@ use crate::kafka::{
     ffi::{ApiKey, EarlyReport, ErrorCode, Interceptor, Response},
     producer::{KafkaProducer, linger_thread::LingerThread},
 };
+
+/// Twice the longest reconnect backoff, and shorter than a lockout, so that one reconnection is none.
+const RECONNECT_INTERVAL: Duration = Duration::from_secs(4);
 
 thread_local! {
     /// The produce requests in flight on the connection of this thread.
@@ -29,6 +32,7 @@ pub(super) struct Meter {
     producer: OnceLock<Weak<Shared>>,
     linger: OnceLock<Arc<LingerThread>>,
     has_producer_id: AtomicBool,
+    connected_at: Mutex<Option<Instant>>,
     answered_at: Mutex<Option<Instant>>,
 }
 
@@ -40,6 +44,7 @@ impl Meter {
             producer: OnceLock::new(),
             linger: OnceLock::new(),
             has_producer_id: AtomicBool::new(false),
+            connected_at: Mutex::new(None),
             answered_at: Mutex::new(None),
         })
     }
@@ -48,6 +53,12 @@ impl Meter {
     pub(super) fn attach(&self, producer: Weak<Shared>, client: &KafkaProducer) {
         self.producer.get_or_init(|| producer);
         self.linger.get_or_init(|| Arc::clone(&client.linger_thread));
+    }
+
+    /// Returns whether the client has just begun a connection. A broker at its limit accepts a connection and
+    /// closes it, which librdkafka does not report as an error.
+    pub(super) fn is_reconnecting(&self) -> bool {
+        self.connected_at.lock().is_some_and(|at| at.elapsed() < RECONNECT_INTERVAL)
     }
 
     /// Returns when a broker last answered on a connection that the client could use.
@@ -66,6 +77,7 @@ impl Interceptor for Meter {
         // This begins a new connection.
         if api == ApiKey::API_VERSIONS {
             IN_FLIGHT.set(0);
+            *self.connected_at.lock() = Some(Instant::now());
         }
     }
 
