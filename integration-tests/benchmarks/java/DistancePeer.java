@@ -2,6 +2,7 @@ import java.util.Arrays;
 import java.util.List;
 import java.util.Map;
 import java.util.Vector;
+import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 
@@ -11,7 +12,7 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Java's producer with its defaults, at a fixed rate: {@code BOOTSTRAP DIRECT RATE QUIET_TOPIC BUSY_TOPIC...}.
+ * Java's producer with its defaults: {@code BOOTSTRAP DIRECT RATE CALLERS QUIET_TOPIC BUSY_TOPIC...}.
  * Prints a line when the measurement begins and when it ends, and then the times to the acknowledgements.
  */
 public final class DistancePeer {
@@ -22,7 +23,9 @@ public final class DistancePeer {
 
     public static void main(String[] args) throws Exception {
         int rate = Integer.parseInt(args[2]);
-        List<String> topics = Arrays.asList(args).subList(3, args.length);
+        int callers = Integer.parseInt(args[3]);
+        Semaphore idleCallers = new Semaphore(callers);
+        List<String> topics = Arrays.asList(args).subList(4, args.length);
         warmUp(args[1], topics);
         List<Long> busy = new Vector<>();
         List<Long> quiet = new Vector<>();
@@ -32,14 +35,24 @@ public final class DistancePeer {
                 producer.send(record(topic, 0)).get();
             }
             long start = System.nanoTime();
-            int first = RISE_SECONDS * rate;
-            for (int number = 0; number < first + MEASURED_SECONDS * rate; number++) {
-                LockSupport.parkNanos(start + TimeUnit.SECONDS.toNanos(number) / rate - System.nanoTime());
-                if (number == first) {
+            boolean hasBegun = false;
+            for (int number = 0; ; number++) {
+                long due = TimeUnit.SECONDS.toNanos(number) / rate;
+                if (callers == 0) {
+                    LockSupport.parkNanos(start + due - System.nanoTime());
+                } else {
+                    idleCallers.acquire();
+                    due = System.nanoTime() - start;
+                }
+                if (due >= TimeUnit.SECONDS.toNanos(RISE_SECONDS + MEASURED_SECONDS)) {
+                    break;
+                }
+                if (due >= TimeUnit.SECONDS.toNanos(RISE_SECONDS) && !hasBegun) {
+                    hasBegun = true;
                     System.out.println("began");
                 }
                 boolean isQuiet = number % (rate / 10) == 0;
-                boolean isMeasured = number >= first;
+                boolean isMeasured = hasBegun;
                 var record = record(topics.get(isQuiet ? 0 : 1 + number % (topics.size() - 1)), number);
                 long sent = System.nanoTime();
                 producer.send(record, (metadata, error) -> {
@@ -50,11 +63,14 @@ public final class DistancePeer {
                     if (isMeasured) {
                         (isQuiet ? quiet : busy).add(System.nanoTime() - sent);
                     }
+                    idleCallers.release();
                 });
             }
             System.out.println("ended");
             producer.flush();
-            System.out.println(List.of(millis(busy, 50), millis(busy, 99), millis(quiet, 50), millis(quiet, 99)));
+            double perSecond = (double) (busy.size() + quiet.size()) / MEASURED_SECONDS;
+            System.out.println(
+                    List.of(millis(busy, 50), millis(busy, 99), millis(quiet, 50), millis(quiet, 99), perSecond));
             System.in.readAllBytes();
         }
     }

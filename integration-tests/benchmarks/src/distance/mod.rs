@@ -4,8 +4,11 @@
 //! counts the requests.
 
 mod instance;
+mod load;
 
 use std::{
+    env,
+    path::PathBuf,
     process::Command,
     time::{Duration, Instant},
 };
@@ -20,7 +23,10 @@ use zms_integration_tests::{
 };
 
 pub(crate) use self::instance::serve;
-use self::instance::{DistanceJob, MEASURED, Side};
+use self::{
+    instance::{DistanceJob, Side},
+    load::{MEASURED, Pace},
+};
 use crate::{
     Failure,
     child::ChildProcess,
@@ -33,19 +39,22 @@ use crate::{
 const PEER: &str = "DistancePeer";
 const WARM_UP: Duration = Duration::from_secs(30);
 const QUIET_TOPIC: &str = "quiet";
-const CASES: [Case; 5] = [
-    Case { round_trip_ms: 2, topics: 1, partitions: 8, rate: 1000 },
-    Case { round_trip_ms: 2, topics: 1, partitions: 100, rate: 3000 },
-    Case { round_trip_ms: 20, topics: 1, partitions: 8, rate: 1000 },
-    Case { round_trip_ms: 20, topics: 1, partitions: 100, rate: 1000 },
-    Case { round_trip_ms: 20, topics: 100, partitions: 1, rate: 1000 },
+const CASES: [Case; 6] = [
+    Case { round_trip_ms: 2, topics: 1, partitions: 8, pace: steady(1000) },
+    Case { round_trip_ms: 2, topics: 1, partitions: 100, pace: steady(3000) },
+    Case { round_trip_ms: 2, topics: 1, partitions: 8, pace: Pace { rate: 1000, callers: 16 } },
+    Case { round_trip_ms: 20, topics: 1, partitions: 8, pace: steady(1000) },
+    Case { round_trip_ms: 20, topics: 1, partitions: 100, pace: steady(1000) },
+    Case { round_trip_ms: 20, topics: 100, partitions: 1, pace: steady(1000) },
 ];
-/// The figures of a run. The first four are in milliseconds, and have a goal for their ratio to Java's.
-const FIGURES: [(&str, Option<Goal>); 9] = [
+/// The figures of a run. The first four are in milliseconds, and have a goal for their ratio to the defaults of
+/// Java's and Confluent's clients.
+const FIGURES: [(&str, Option<Goal>); 10] = [
     ("median", Some(Goal::AtMost(1.0))),
     ("p99", Some(Goal::AtMost(1.5))),
     ("quiet_median", Some(Goal::AtMost(1.0))),
     ("quiet_p99", Some(Goal::AtMost(1.5))),
+    ("messages_per_second", None),
     ("client_cpu_percent", None),
     ("broker_cpu_percent", None),
     ("requests_per_second", None),
@@ -60,11 +69,11 @@ pub(crate) struct DistanceArgs {
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u32).range(1..=100))]
     runs: u32,
     /// The cases to measure, by their numbers in the output.
-    #[arg(long, value_delimiter = ',', default_value = "1,2,3,4,5")]
-    #[arg(value_parser = value_parser!(u8).range(1..=5))]
+    #[arg(long, value_delimiter = ',', default_value = "1,2,3,4,5,6")]
+    #[arg(value_parser = value_parser!(u8).range(1..=6))]
     cases: Vec<u8>,
     /// The producers to measure.
-    #[arg(long, value_delimiter = ',', default_value = "ours,java,rdkafka")]
+    #[arg(long, value_delimiter = ',', default_value = "ours,java,rdkafka,confluent,confluent-no-linger")]
     sides: Vec<Side>,
 }
 
@@ -74,25 +83,32 @@ struct Case {
     topics: u32,
     /// Of each topic.
     partitions: i32,
-    /// Messages a second, ten of which go to the quiet topic.
-    rate: u32,
+    pace: Pace,
+}
+
+const fn steady(rate: u32) -> Pace {
+    Pace { rate, callers: 0 }
 }
 
 struct Bench {
     cluster: KafkaCluster,
     registry: Registry,
     class_path: String,
+    confluent: Option<PathBuf>,
 }
 
 pub(crate) fn run(arguments: &DistanceArgs) -> Result<(), Failure> {
     println!("# distance: keyed messages of 600 bytes, measured from 3 s after the load has begun");
     let class_path = compile_peer(PEER, &KafkaVersion::default().class_path()?)?;
+    let has_confluent =
+        arguments.sides.iter().any(|it| matches!(it, Side::Confluent | Side::ConfluentNoLinger));
+    let confluent = has_confluent.then(build_confluent_peer).transpose()?;
     let cases: Vec<_> = (1..).zip(CASES).filter(|(number, _)| arguments.cases.contains(number)).collect();
     for cases in cases.chunk_by(|(_, one), (_, next)| one.round_trip_ms == next.round_trip_ms) {
         let cluster =
             KafkaCluster::builder().round_trip(Duration::from_millis(cases[0].1.round_trip_ms)).start()?;
         let registry = Registry::start(&[cluster.bootstrap()])?;
-        let bench = Bench { cluster, registry, class_path: class_path.clone() };
+        let bench = Bench { cluster, registry, class_path: class_path.clone(), confluent: confluent.clone() };
         bench.create(QUIET_TOPIC, 1)?;
         for (at, (number, case)) in cases.iter().enumerate() {
             println!("# case {number}: {case:?}");
@@ -101,10 +117,24 @@ pub(crate) fn run(arguments: &DistanceArgs) -> Result<(), Failure> {
             if at == 0 {
                 bench.warm_up(&topics[0], case.partitions)?;
             }
-            bench.compare(arguments, *number, &topics, case.rate)?;
+            bench.compare(arguments, *number, &topics, case.pace)?;
         }
     }
     Ok(())
+}
+
+/// Builds the crate that is outside the workspace, and returns its program.
+fn build_confluent_peer() -> Result<PathBuf, Failure> {
+    let target = env::current_exe()?.with_file_name("confluent");
+    let manifest = concat!(env!("CARGO_MANIFEST_DIR"), "/confluent/Cargo.toml");
+    let mut cargo = Command::new("cargo");
+    cargo.args(["build", "--quiet", "--release", "--locked", "--manifest-path", manifest, "--target-dir"]);
+    if !cargo.arg(&target).status()?.success() {
+        return Err(
+            "cannot build Confluent's client, which needs Rust 1.95; leave it out with --sides".into()
+        );
+    }
+    Ok(target.join("release/confluent-peer"))
 }
 
 impl Bench {
@@ -135,12 +165,12 @@ impl Bench {
         arguments: &DistanceArgs,
         case: u8,
         topics: &[String],
-        rate: u32,
+        pace: Pace,
     ) -> Result<(), Failure> {
         let mut sides: Vec<_> = arguments.sides.iter().map(|side| (*side, Vec::new())).collect();
         for run in 1..=arguments.runs {
             for (side, runs) in &mut sides {
-                let figures = self.measure(*side, topics, rate)?;
+                let figures = self.measure(*side, topics, pace)?;
                 println!("case={case} run={run} side={side:?} {}", describe(&figures));
                 runs.push(figures);
             }
@@ -153,34 +183,52 @@ impl Bench {
             println!("case={case} medians side={side:?} {}", describe(&medians));
         }
         let runs_of = |wanted| sides.iter().find(|(side, _)| *side == wanted).map(|(_, runs)| runs);
-        let Some((ours, java)) = runs_of(Side::Ours).zip(runs_of(Side::Java)) else { return Ok(()) };
-        for (at, (name, goal)) in FIGURES.into_iter().enumerate() {
-            let ratio = Range::of_ratios(ours.iter().zip(java).map(|(ours, java)| (ours[at], java[at])));
-            if let Some((ratio @ Range { median, min, max }, goal)) = ratio.zip(goal) {
-                println!(
-                    "case={case} {name} ratio={median:.2} ({min:.2}..{max:.2}) goal={goal} {}",
-                    goal.verdict(ratio)
-                );
+        for peer in [Side::Java, Side::Confluent] {
+            let Some((ours, theirs)) = runs_of(Side::Ours).zip(runs_of(peer)) else { continue };
+            for (at, (name, goal)) in FIGURES.into_iter().enumerate() {
+                let ratio =
+                    Range::of_ratios(ours.iter().zip(theirs).map(|(ours, theirs)| (ours[at], theirs[at])));
+                if let Some((ratio @ Range { median, min, max }, goal)) = ratio.zip(goal) {
+                    let verdict = goal.verdict(ratio);
+                    println!(
+                        "case={case} {name} peer={peer:?} ratio={median:.2} ({min:.2}..{max:.2}) goal={goal} {verdict}"
+                    );
+                }
             }
         }
         Ok(())
     }
 
     /// Returns the [`FIGURES`].
-    fn measure(&self, side: Side, topics: &[String], rate: u32) -> Result<Vec<f64>, Failure> {
+    fn measure(
+        &self,
+        side: Side,
+        topics: &[String],
+        Pace { rate, callers }: Pace,
+    ) -> Result<Vec<f64>, Failure> {
         let bootstrap = self.cluster.bootstrap();
         let topics: Vec<_> = [QUIET_TOPIC.to_owned()].into_iter().chain(topics.iter().cloned()).collect();
-        let mut producer = if side == Side::Java {
-            let mut java = Command::new("java");
-            // On two cores, the optimising compiler would take one of them for longer than a run lasts.
-            java.arg("-XX:TieredStopAtLevel=1");
-            java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", &self.class_path, PEER]);
-            ChildProcess::of(
-                java.args([bootstrap, self.cluster.direct_bootstrap()]).arg(rate.to_string()).args(topics),
-            )?
-        } else {
-            let job = DistanceJob { side, bootstrap, registry: self.registry.connect_string(), topics, rate };
-            ChildProcess::start(None, ["distance-instance", &serde_json::to_string(&job)?])?
+        let pace = [rate, callers].map(|it| it.to_string());
+        let mut producer = match side {
+            Side::Java => {
+                let mut java = Command::new("java");
+                // On two cores, the optimising compiler would take one of them for longer than a run lasts.
+                java.arg("-XX:TieredStopAtLevel=1");
+                java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", &self.class_path, PEER]);
+                ChildProcess::of(
+                    java.args([bootstrap, self.cluster.direct_bootstrap()]).args(pace).args(topics),
+                )?
+            }
+            Side::Confluent | Side::ConfluentNoLinger => {
+                let mut peer = Command::new(self.confluent.as_ref().ok_or("the peer has not been built")?);
+                let linger = if side == Side::Confluent { "default" } else { "0" };
+                ChildProcess::of(peer.args([&bootstrap, linger]).args(pace).args(topics))?
+            }
+            Side::Ours | Side::Rdkafka => {
+                let registry = self.registry.connect_string();
+                let job = DistanceJob { side, bootstrap, registry, topics, rate, callers };
+                ChildProcess::start(None, ["distance-instance", &serde_json::to_string(&job)?])?
+            }
         };
         let pids = [producer.id(), self.cluster.pids()[0]];
         let mut sample = || {
