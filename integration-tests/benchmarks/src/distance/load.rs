@@ -55,8 +55,8 @@ pub(super) fn offer(
 ) -> Result<(), Failure> {
     let (sender, results) = sync_channel(usize::try_from((RISE + MEASURED).as_secs() * u64::from(rate))?);
     let send = |topic: &str, number| {
-        let sent = Sent { number, at: Instant::now(), results: sender.clone() };
-        send(topic, format!("customer-{}", number % KEYS), sent)
+        let message = Sent { number, at: Instant::now(), results: sender.clone() };
+        send(topic, format!("customer-{}", number % KEYS), message)
     };
     // The producer has connected before the load rises.
     for topic in topics {
