@@ -10,6 +10,8 @@ use crate::metadata::{
 };
 
 const FIELD: &str = "copies";
+/// Apart from the notes, because earlier releases replace a whole note.
+const RETIREMENTS: &str = "retirements";
 
 /// A command's note about the topic on one cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,6 +97,12 @@ impl Record {
         self.copy_note(cluster) == Some(CopyNote::Retired) && !self.has_fenced(cluster)
     }
 
+    /// Returns how many copies on `cluster` were deleted, which tells its copies apart without topic ids.
+    #[doc(hidden)]
+    pub fn retirements(&self, cluster: &ClusterName) -> i64 {
+        self.others.get(RETIREMENTS).and_then(|all| all.get(cluster.as_str())?.as_i64()).unwrap_or(0)
+    }
+
     /// Returns the clusters that have a note.
     #[doc(hidden)]
     pub fn noted_clusters(&self) -> Vec<ClusterName> {
@@ -118,6 +126,12 @@ impl Record {
 
     #[doc(hidden)]
     pub fn set_copy_note(&mut self, cluster: &ClusterName, note: Option<&CopyNote>) {
+        if note == Some(&CopyNote::Retired) && !self.has_retired(cluster) {
+            let mut counts: Map =
+                self.others.get(RETIREMENTS).and_then(|all| all.as_object().cloned()).unwrap_or_default();
+            counts.insert(cluster.to_string(), self.retirements(cluster).saturating_add(1).into());
+            self.others.set(RETIREMENTS, Some(Value::Object(counts)));
+        }
         let mut notes: Map =
             self.others.get(FIELD).and_then(|all| all.as_object().cloned()).unwrap_or_default();
         notes.shift_remove(cluster.as_str());
@@ -152,6 +166,17 @@ mod tests {
         let history = br#"{"schema":1,"moves":[
             {"id":"m1","from":"a","to":"b","drainTo":[5],"finalTo":[5],"baseStart":[0]}]}"#;
         record.owner(History::parse("/", history).unwrap().as_ref(), &"a".parse().unwrap(), facts)
+    }
+
+    #[test]
+    fn each_deleted_copy_counts_once_and_outlasts_its_note() {
+        let (mut record, a) = (Record::default(), "a".parse().unwrap());
+        let retired = Some(&CopyNote::Retired);
+        for (note, expected) in [(None, 0), (retired, 1), (retired, 1), (None, 1), (retired, 2)] {
+            record.set_copy_note(&a, note);
+            record = Record::parse("/", &record.encode()).unwrap().unwrap();
+            assert_eq!((record.retirements(&a), record.retirements(&"b".parse().unwrap())), (expected, 0));
+        }
     }
 
     #[test]

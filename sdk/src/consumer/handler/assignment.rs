@@ -11,7 +11,11 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio::{runtime::Handle, sync::Mutex, task::AbortHandle};
 use zms_core::metadata::name::{ClusterName, TopicName};
 
-use super::outcome::{IntoOutcome, Outcome};
+use super::{
+    delivery::Origin,
+    log_id::TopicCopy,
+    outcome::{IntoOutcome, Outcome},
+};
 use crate::util::panic::panic_message;
 
 /// A change of the partitions that a subscription handles. See [`Subscriber::on_assignment`](crate::Subscriber::on_assignment).
@@ -26,6 +30,15 @@ pub struct AssignmentChange {
     pub topic: TopicName,
     /// The affected partitions, in ascending order. Never empty.
     pub partitions: Vec<i32>,
+    /// The [log id](crate::Delivery::log_id) of each of `partitions`, in the same order.
+    pub log_ids: Vec<String>,
+}
+
+impl AssignmentChange {
+    pub(crate) fn new(kind: AssignmentKind, origin: &Origin, copy: TopicCopy, partitions: Vec<i32>) -> Self {
+        let log_ids = partitions.iter().map(|partition| copy.log_id(*partition)).collect();
+        Self { kind, cluster: origin.cluster.clone(), topic: origin.topic.clone(), partitions, log_ids }
+    }
 }
 
 /// The kind of an [`AssignmentChange`].

@@ -119,7 +119,8 @@ mod tests {
         for header in &message.headers {
             records.header(&header.name, header.value.as_deref());
         }
-        RecordBatch::new(Origin::example(), std::sync::Arc::default(), records.build()).delivery(0, 5)
+        RecordBatch::new(Origin::example(), "log".into(), std::sync::Arc::default(), records.build())
+            .delivery(0, 5)
     }
 
     fn letter(message: &Message, error: &str) -> Message {

@@ -17,7 +17,7 @@ use crate::{
 /// A message passed to a handler. Cloning is cheap and does not copy the data.
 ///
 /// A retry from the group's [retry topic](crate::RetryPolicy::via_retry_topic) has the group, cluster, topic,
-/// partition, offset and timestamp of its first attempt.
+/// partition, log id, offset and timestamp of its first attempt.
 ///
 /// A clone that outlives the handler call keeps the message and up to 64 KiB of its neighbours in memory, outside the
 /// subscription's buffer limits. To keep data for long, copy it with [`payload_bytes`] or [`key_bytes`].
@@ -37,6 +37,7 @@ pub(crate) struct RecordBatch(Arc<Contents>);
 
 struct Contents {
     origin: Arc<Origin>,
+    log_id: Arc<str>,
     cancellation: Arc<Cancellation>,
     records: Records,
     /// For each record of a retry topic, its headers. Empty for any other topic.
@@ -66,12 +67,17 @@ impl Origin {
 }
 
 impl RecordBatch {
-    pub(crate) fn new(origin: Arc<Origin>, cancellation: Arc<Cancellation>, records: Records) -> Self {
+    pub(crate) fn new(
+        origin: Arc<Origin>,
+        log_id: Arc<str>,
+        cancellation: Arc<Cancellation>,
+        records: Records,
+    ) -> Self {
         let retries = match origin.retries_of {
             Some(_) => records.iter().map(|record| StoredRetry::parse(record.headers)).collect(),
             None => Vec::new(),
         };
-        Self(Arc::new(Contents { origin, cancellation, records, retries }))
+        Self(Arc::new(Contents { origin, log_id, cancellation, records, retries }))
     }
 
     #[inline]
@@ -161,6 +167,19 @@ impl Delivery {
     /// Returns the partition.
     pub fn partition(&self) -> i32 {
         self.retry().map_or_else(|| self.records().partition(), |retry| retry.partition)
+    }
+
+    /// Returns the text that names this partition of this copy of the topic. Store offsets under it, as
+    /// [`Subscriber::start_offsets`](crate::Subscriber::start_offsets) describes.
+    ///
+    /// It has at most 43 ASCII characters. It differs between clusters, and after a copy is deleted and created
+    /// again. It stays the same across restarts, releases, added partitions and a cluster's new address.
+    ///
+    /// RocketMQ, and Kafka before 2.8, have no topic ids. The text then follows from the names of the cluster and
+    /// the topic, and changes only if `zmsctl` deletes the copy. It also changes once when such a Kafka
+    /// cluster gets topic ids.
+    pub fn log_id(&self) -> &str {
+        self.retry().map_or(&self.batch.0.log_id, |retry| &retry.log_id)
     }
 
     /// Returns the offset.

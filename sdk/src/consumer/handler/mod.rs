@@ -8,6 +8,7 @@ pub(crate) mod delivery;
 pub(crate) mod error_chain;
 mod forward;
 pub(crate) mod json;
+pub(crate) mod log_id;
 pub(crate) mod outcome;
 pub(crate) mod permanent;
 pub(crate) mod retry_policy;

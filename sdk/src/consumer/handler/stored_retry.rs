@@ -8,7 +8,7 @@ use zms_core::{
     metadata::name::{ClusterName, TopicName},
 };
 
-use super::delivery::Delivery;
+use super::{delivery::Delivery, log_id::TopicCopy};
 use crate::{
     engine::Record,
     message::{Header, Message, headers::Headers},
@@ -31,6 +31,7 @@ pub(super) struct StoredRetry {
     pub(super) cluster: ClusterName,
     pub(super) topic: TopicName,
     pub(super) partition: i32,
+    pub(super) log_id: String,
     pub(super) offset: i64,
     pub(super) timestamp_ms: Option<i64>,
     pub(super) next: NextAttempt,
@@ -39,10 +40,15 @@ pub(super) struct StoredRetry {
 impl StoredRetry {
     /// Returns `None` for a record that the SDK has not written. Such a record is handled as it is.
     pub(super) fn parse(headers: Headers<'_>) -> Option<Self> {
+        let (cluster, topic) = (field(headers, "cluster")?, field(headers, "topic")?);
+        let partition = field(headers, "partition")?;
         Some(Self {
-            cluster: field(headers, "cluster")?,
-            topic: field(headers, "topic")?,
-            partition: field(headers, "partition")?,
+            // Versions before 0.1.5 write no such header.
+            log_id: field(headers, "log")
+                .unwrap_or_else(|| TopicCopy::named(&cluster, &topic, 0).log_id(partition)),
+            cluster,
+            topic,
+            partition,
             offset: field(headers, "offset")?,
             timestamp_ms: field(headers, "timestamp"),
             next: NextAttempt { due_ms: field(headers, "due")?, failed: field(headers, "attempts")? },
@@ -74,6 +80,7 @@ pub(crate) fn record_for(delivery: &Delivery, next: NextAttempt, now_ms: u64) ->
         ("attempts", Some(next.failed.to_string())),
         ("due", Some(next.due_ms.to_string())),
         ("stored", Some(now_ms.to_string())),
+        ("log", Some(delivery.log_id().to_owned())),
     ];
     let mut message = Message::from(delivery);
     message.headers.extend(values.into_iter().filter_map(|(name, value)| {

@@ -19,7 +19,7 @@ use super::{
 use crate::{
     consumer::{
         control::context::SubscriptionContext,
-        handler::delivery::Origin,
+        handler::{delivery::Origin, log_id::TopicCopy},
         options::{
             Options,
             client_spec::{consumer_spec, set_assignor},
@@ -145,6 +145,7 @@ impl Connecting {
             policy,
             max_poll_interval(&spec.properties),
         );
+        assigned.named_copy = TopicCopy::of_route(route);
         assigned.notifier = AssignmentNotifier::new(options, &assigned.origin, &context.shared.stats);
         let assigned = Arc::new(assigned);
         let offset_store = match &mode {

@@ -26,11 +26,10 @@ pub(super) fn restart_partition(
     if !assigned.states().contains_key(&partition) {
         return Err(not_held());
     }
-    let offset = resolve(control, partition, to).map_err(|error| SeekError::NoAnswer {
-        group: group.clone(),
-        partition,
-        reason: error.to_string(),
-    })?;
+    let offset =
+        identify(assigned, control).and_then(|()| resolve(control, partition, to)).map_err(|error| {
+            SeekError::NoAnswer { group: group.clone(), partition, reason: error.to_string() }
+        })?;
     if !assigned.restart(partition, offset) {
         return Err(not_held());
     }
@@ -65,6 +64,14 @@ pub(super) fn reposition_client(
         }
     }
     retry.reset(Instant::now());
+}
+
+/// A seek can start a partition whose lookup has not finished, and its messages need their log id.
+fn identify(assigned: &AssignedPartitions, control: &dyn ConsumerControl) -> Result<(), EngineError> {
+    if assigned.copy().is_none() {
+        assigned.identify(control.topic_metadata(REQUEST_TIMEOUT)?.and_then(|topic| topic.id));
+    }
+    Ok(())
 }
 
 fn resolve(control: &dyn ConsumerControl, partition: i32, to: SeekTo) -> Result<i64, EngineError> {

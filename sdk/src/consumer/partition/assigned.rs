@@ -33,7 +33,7 @@ use super::{
 };
 use crate::{
     consumer::{
-        handler::{assignment::AssignmentKind, delivery::Origin},
+        handler::{assignment::AssignmentKind, delivery::Origin, log_id::TopicCopy},
         options::{offset_store::OffsetStores, tags::Tags},
         scheduler::Wakeup,
         status::{
@@ -96,6 +96,10 @@ pub(crate) struct AssignedPartitions {
     pub(crate) committer: OffsetCommitter,
     /// The id of the new topic, once the topic has been deleted and created again. The client must then be replaced.
     pub(crate) recreated_topic_id: OnceLock<TopicId>,
+    /// The copy as the registry knows it.
+    pub(crate) named_copy: TopicCopy,
+    /// The copy that the client reads, once the brokers have told whether it has an id.
+    copy: OnceLock<TopicCopy>,
     /// `None` without an assignment callback.
     pub(crate) notifier: Option<AssignmentNotifier>,
     /// How long a revocation waits for running handlers.
@@ -182,6 +186,8 @@ impl AssignedPartitions {
         // The registry may set a shorter poll interval than the application's options assume.
         let drain_limit = shared.drain_limit.min(max_poll_interval / 2);
         Self {
+            named_copy: TopicCopy::named(&origin.cluster, &origin.topic, 0),
+            copy: OnceLock::new(),
             origin,
             shared,
             committer,
@@ -206,6 +212,16 @@ impl AssignedPartitions {
 
     pub(crate) fn policy(&self) -> MutexGuard<'_, StartOffsetPolicy> {
         self.policy.lock()
+    }
+
+    /// Notes the brokers' answer, which must precede the start of any partition.
+    pub(crate) fn identify(&self, topic_id: Option<TopicId>) {
+        self.copy.get_or_init(|| topic_id.map_or(self.named_copy, TopicCopy::Identified));
+    }
+
+    /// Returns `None` until the client has asked the brokers for the topic's id.
+    pub(crate) fn copy(&self) -> Option<TopicCopy> {
+        self.copy.get().copied()
     }
 
     /// Sets the start rule for partitions that are assigned from now on.
@@ -391,7 +407,8 @@ impl AssignedPartitions {
             tracker.set_start_tag(tag);
         }
         let (origin, gauge) = (Arc::clone(&self.origin), Arc::clone(&self.shared.gauge));
-        Arc::new(PartitionEpoch::new(origin, partition, gauge, tracker))
+        let log_id = self.copy().unwrap_or(self.named_copy).log_id(partition);
+        Arc::new(PartitionEpoch::new(origin, partition, &log_id, gauge, tracker))
     }
 
     /// Stops and removes partitions under one lock, so no queued work starts once they are gone from inspections.

@@ -38,6 +38,7 @@ use crate::{
 pub(crate) struct PartitionEpoch {
     pub(crate) origin: Arc<Origin>,
     pub(crate) partition: i32,
+    log_id: Arc<str>,
     pub(crate) epoch: Epoch,
     /// The buffered messages of the whole subscription, and of this epoch.
     gauge: Arc<Gauge>,
@@ -74,12 +75,19 @@ pub(crate) struct Progress {
 }
 
 impl PartitionEpoch {
-    pub(crate) fn new(origin: Arc<Origin>, partition: i32, gauge: Arc<Gauge>, tracker: Tracker) -> Self {
+    pub(crate) fn new(
+        origin: Arc<Origin>,
+        partition: i32,
+        log_id: &str,
+        gauge: Arc<Gauge>,
+        tracker: Tracker,
+    ) -> Self {
         let runs = TopicGate::held();
         runs.open();
         Self {
             origin,
             partition,
+            log_id: log_id.into(),
             epoch: tracker.epoch(),
             gauge,
             held: Gauge::default(),
@@ -102,7 +110,12 @@ impl PartitionEpoch {
 
     /// Wraps records that were fetched in this epoch.
     pub(crate) fn batch_of(&self, records: Records) -> RecordBatch {
-        RecordBatch::new(Arc::clone(&self.origin), Arc::clone(&self.cancellation), records)
+        RecordBatch::new(
+            Arc::clone(&self.origin),
+            Arc::clone(&self.log_id),
+            Arc::clone(&self.cancellation),
+            records,
+        )
     }
 
     /// Counts messages as buffered.

@@ -18,6 +18,7 @@ use crate::consumer::{
     handler::{
         assignment::{AssignmentCallback, AssignmentChange, AssignmentKind, CallbackTask},
         delivery::Origin,
+        log_id::TopicCopy,
     },
     options::Options,
     status::{counts::Stats, health::Cause},
@@ -92,7 +93,7 @@ impl AssignmentNotifier {
 
     /// Starts, checks or retries `Assigned` for the `due` partitions, without blocking. Returns those for which it has
     /// succeeded.
-    pub(super) fn poll_assigned(&self, due: Vec<i32>) -> Vec<i32> {
+    pub(super) fn poll_assigned(&self, copy: TopicCopy, due: Vec<i32>) -> Vec<i32> {
         let mut calls = self.calls.lock();
         if let Some((task, partitions)) = calls.running.take() {
             if let Some(result) = task.wait(Duration::ZERO) {
@@ -109,14 +110,20 @@ impl AssignmentNotifier {
             && calls.retry_at.is_none_or(|at| at <= Instant::now())
         {
             calls.partitions.extend(waiting.iter().map(|&partition| (partition, false)));
-            calls.running = Some((self.spawn(AssignmentKind::Assigned, waiting.clone()), waiting));
+            calls.running = Some((self.spawn(AssignmentKind::Assigned, copy, waiting.clone()), waiting));
         }
         done
     }
 
     /// Calls `Revoked` or `Lost` for those of `partitions` that the callback has been told of, and waits for up to `timeout`.
     /// Returns `false` if `Revoked` has failed.
-    pub(super) fn release(&self, partitions: &[i32], kind: AssignmentKind, timeout: Duration) -> bool {
+    pub(super) fn release(
+        &self,
+        copy: TopicCopy,
+        partitions: &[i32],
+        kind: AssignmentKind,
+        timeout: Duration,
+    ) -> bool {
         let mut calls = self.calls.lock();
         if !partitions.iter().any(|partition| calls.partitions.contains_key(partition)) {
             return true;
@@ -137,24 +144,23 @@ impl AssignmentNotifier {
         if calls.partitions.values().all(|has_succeeded| *has_succeeded) {
             self.clear_failures(&mut calls);
         }
-        let is_flushed = self.call(AssignmentKind::Revoked, &revoked, deadline);
-        self.call(AssignmentKind::Lost, &lost, deadline);
+        let is_flushed = self.call(AssignmentKind::Revoked, copy, &revoked, deadline);
+        self.call(AssignmentKind::Lost, copy, &lost, deadline);
         is_flushed
     }
 
     /// Calls the callback and waits for it. Returns whether it has succeeded.
-    fn call(&self, kind: AssignmentKind, partitions: &[i32], deadline: Instant) -> bool {
+    fn call(&self, kind: AssignmentKind, copy: TopicCopy, partitions: &[i32], deadline: Instant) -> bool {
         if partitions.is_empty() {
             return true;
         }
         let timeout = deadline.saturating_duration_since(Instant::now()).max(MIN_TIMEOUT);
-        let result = self.spawn(kind, partitions.to_vec()).finish(timeout);
+        let result = self.spawn(kind, copy, partitions.to_vec()).finish(timeout);
         result.inspect_err(|reason| self.report_failure(kind, partitions, reason)).is_ok()
     }
 
-    fn spawn(&self, kind: AssignmentKind, partitions: Vec<i32>) -> CallbackTask {
-        let (cluster, topic) = (self.origin.cluster.clone(), self.origin.topic.clone());
-        self.callback.spawn(&self.runtime, AssignmentChange { kind, cluster, topic, partitions })
+    fn spawn(&self, kind: AssignmentKind, copy: TopicCopy, partitions: Vec<i32>) -> CallbackTask {
+        self.callback.spawn(&self.runtime, AssignmentChange::new(kind, &self.origin, copy, partitions))
     }
 
     fn end_assigned(&self, calls: &mut Calls, partitions: Vec<i32>, result: Result<(), String>) {

@@ -76,6 +76,7 @@ fn look_up(
         // The next client starts the partitions.
         return Ok(BTreeMap::new());
     }
+    assigned.identify(topic_id);
     if let Some(id) = topic_id {
         assigned.committer.common_metadata().topic_id = Some(id);
         assigned.policy().topic_recreated |= assigned.shared.history.record_topic_id(&assigned.origin, id);

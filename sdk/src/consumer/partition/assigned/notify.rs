@@ -15,8 +15,9 @@ impl AssignedPartitions {
             Notification::New,
             if is_secondary { Notification::OnDemand } else { Notification::Due },
         );
+        let Some(copy) = self.copy() else { return };
         let due = self.partitions_where(|state| state.notification == Notification::Due);
-        self.set_notifications(&notifier.poll_assigned(due), Notification::Done);
+        self.set_notifications(&notifier.poll_assigned(copy, due), Notification::Done);
     }
 
     /// Calls `Revoked` or `Lost`, and waits for it until `deadline`. Returns `false` if the partitions' offsets must not be
@@ -27,10 +28,10 @@ impl AssignedPartitions {
         kind: AssignmentKind,
         deadline: Instant,
     ) -> bool {
-        let Some(notifier) = &self.notifier else { return true };
+        let Some((notifier, copy)) = self.notifier.as_ref().zip(self.copy()) else { return true };
         // The client is not polled meanwhile.
         let timeout = deadline.saturating_duration_since(Instant::now()).min(self.drain_limit);
-        notifier.release(partitions, kind, timeout)
+        notifier.release(copy, partitions, kind, timeout)
     }
 
     /// Like [`notify_released`](Self::notify_released), for all partitions.

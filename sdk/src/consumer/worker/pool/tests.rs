@@ -74,7 +74,7 @@ impl TestPool {
             )),
         };
         let tracker = Tracker::new(Epoch(1), 0, None);
-        let assignment = Arc::new(PartitionEpoch::new(origin, 0, Arc::clone(&gauge), tracker));
+        let assignment = Arc::new(PartitionEpoch::new(origin, 0, "log", Arc::clone(&gauge), tracker));
         let pool = Pool::start(&config, NonZeroUsize::new(workers).unwrap()).unwrap();
         Self { pool, assignment, gauge, stats, next: 0 }
     }
@@ -100,7 +100,7 @@ impl TestPool {
         self.assignment.stop();
         let tracker = Tracker::new(Epoch(self.assignment.epoch.0 + 1), self.next, None);
         self.assignment =
-            Arc::new(PartitionEpoch::new(Origin::example(), 0, Arc::clone(&self.gauge), tracker));
+            Arc::new(PartitionEpoch::new(Origin::example(), 0, "log", Arc::clone(&self.gauge), tracker));
     }
 
     fn lanes(&self) -> usize {
