@@ -154,7 +154,8 @@ fn partition_view(
 }
 
 fn callback_problem(assigned: Option<Arc<AssignedPartitions>>) -> Option<Cause> {
-    assigned?.notifier.as_ref()?.problem()
+    let assigned = assigned?;
+    assigned.notifier.as_ref()?.problem().or_else(|| assigned.stored_offsets_problem.lock().clone())
 }
 
 /// Returns one cause for each reason why partitions stand still, unless one of `known` names them.

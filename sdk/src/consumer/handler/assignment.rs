@@ -1,6 +1,8 @@
-//! The assignment callback, and the changes that it receives.
+//! The callbacks for assignments and start offsets, and the changes that they receive.
 
 use std::{
+    collections::HashMap,
+    fmt::Display,
     panic::AssertUnwindSafe,
     sync::Arc,
     time::{Duration, Instant},
@@ -13,6 +15,7 @@ use zms_core::metadata::name::{ClusterName, TopicName};
 
 use super::{
     delivery::Origin,
+    error_chain,
     log_id::TopicCopy,
     outcome::{IntoOutcome, Outcome},
 };
@@ -56,7 +59,10 @@ pub enum AssignmentKind {
     Lost,
 }
 
-type Function = dyn FnMut(AssignmentChange) -> BoxFuture<'static, Result<(), String>> + Send;
+/// The start offsets by log id, of which the assignment callback returns none, or the reason of a failure.
+pub(crate) type CallResult = Result<HashMap<String, i64>, String>;
+
+type Function = dyn FnMut(AssignmentChange) -> BoxFuture<'static, CallResult> + Send;
 
 /// The application's callback.
 #[derive(Clone)]
@@ -74,10 +80,26 @@ impl AssignmentCallback {
         O: IntoOutcome + 'static,
     {
         let to_result = |output: O| match output.into_outcome_with_causes() {
-            (Outcome::Done, _) => Ok(()),
+            (Outcome::Done, _) => Ok(HashMap::new()),
             (outcome, reason) => Err(reason.unwrap_or_else(|| format!("it returned {outcome:?}"))),
         };
-        let function: Box<Function> = Box::new(move |change| callback(change).map(to_result).boxed());
+        Self::of(Box::new(move |change| callback(change).map(to_result).boxed()))
+    }
+
+    pub(crate) fn for_start_offsets<F, O, E>(
+        mut callback: impl FnMut(AssignmentChange) -> F + Send + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<O, E>> + Send + 'static,
+        O: IntoIterator<Item = (String, i64)> + 'static,
+        E: Display + 'static,
+    {
+        let to_result =
+            |output: Result<O, E>| output.map(HashMap::from_iter).map_err(|it| error_chain::describe(&it));
+        Self::of(Box::new(move |change| callback(change).map(to_result).boxed()))
+    }
+
+    fn of(function: Box<Function>) -> Self {
         Self { function: Arc::new(Mutex::new(function)), running: Arc::default() }
     }
 
@@ -107,14 +129,14 @@ impl AssignmentCallback {
 
 /// One call of the callback. Dropping it cancels the call.
 pub(crate) struct CallbackTask {
-    result: Receiver<Result<(), String>>,
+    result: Receiver<CallResult>,
     task: AbortHandle,
     pub(crate) started: Instant,
 }
 
 impl CallbackTask {
     /// Blocks until the call ends, and returns its result. Returns `None` after `timeout`.
-    pub(crate) fn wait(&self, timeout: Duration) -> Option<Result<(), String>> {
+    pub(crate) fn wait(&self, timeout: Duration) -> Option<CallResult> {
         match self.result.recv_timeout(timeout) {
             Ok(result) => Some(result),
             Err(RecvTimeoutError::Timeout) => None,
@@ -123,7 +145,7 @@ impl CallbackTask {
     }
 
     /// Like [`wait`](Self::wait), and cancels the call after `timeout`.
-    pub(crate) fn finish(self, timeout: Duration) -> Result<(), String> {
+    pub(crate) fn finish(self, timeout: Duration) -> CallResult {
         self.wait(timeout)
             .unwrap_or_else(|| Err(format!("it was cancelled after {:.1?}", self.started.elapsed())))
     }

@@ -36,6 +36,7 @@ pub(super) fn update_pauses(
     for (&partition, state) in states.iter_mut() {
         let overload = update_load(state, &watermarks, total, limits.ahead);
         let reason = if state.assignment.is_none() || state.seek {
+            waits_for_workers |= state.withheld.is_some() && hold.is_none();
             Some(PauseReason::Starting)
         } else {
             let awaits_callback = state.notification.pauses().then_some(PauseReason::Starting);

@@ -15,6 +15,7 @@ use zms_core::{
 
 use super::{
     group_lookup::GroupLookup, manual_assign::ManualAssignConsumer, start_offset_lookup::LookupClientFactory,
+    stored_offsets::StoredOffsets,
 };
 use crate::{
     consumer::{
@@ -65,6 +66,7 @@ pub(crate) struct OpenedClient {
     pub(crate) client: Box<dyn ConsumerClient>,
     pub(crate) assigned: Arc<AssignedPartitions>,
     pub(crate) lookup_clients: LookupClientFactory,
+    pub(super) stored_offsets: Option<StoredOffsets>,
 }
 
 impl Connecting {
@@ -146,6 +148,7 @@ impl Connecting {
             max_poll_interval(&spec.properties),
         );
         assigned.named_copy = TopicCopy::of_route(route);
+        assigned.has_stored_offsets = options.start_offsets.is_some();
         assigned.notifier = AssignmentNotifier::new(options, &assigned.origin, &context.shared.stats);
         let assigned = Arc::new(assigned);
         let offset_store = match &mode {
@@ -172,6 +175,7 @@ impl Connecting {
             client,
             assigned,
             lookup_clients: LookupClientFactory { engine: Arc::clone(engine), spec, offset_store },
+            stored_offsets: StoredOffsets::new(options),
         })
     }
 }

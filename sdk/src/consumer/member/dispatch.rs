@@ -39,7 +39,10 @@ pub(super) fn dispatch(
         let dropped = match states.get_mut(&records.partition()) {
             // The records are fetched again after the assignment callback.
             Some(state) if state.notification != Notification::Done => {
-                (state.notification, state.seek) = (Notification::Due, true);
+                if state.notification != Notification::AwaitsOffset {
+                    state.notification = Notification::Due;
+                }
+                state.seek = true;
                 records.len()
             }
             Some(state) if !state.fresh && state.assignment.is_some() => {

@@ -15,6 +15,7 @@ mod pacing;
 mod retry_topic_check;
 mod seek;
 pub(crate) mod start_offset_lookup;
+mod stored_offsets;
 
 use std::{
     sync::Arc,
@@ -38,6 +39,7 @@ use self::{
     pacing::{Pacing, URGENT_WAIT},
     retry_topic_check::RetryTopicCheck,
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
+    stored_offsets::StoredOffsets,
 };
 use super::{
     control::seek_queue::SeekRequest,
@@ -93,6 +95,7 @@ pub(crate) struct Member {
     lookup_clients: LookupClientFactory,
     /// Retries the start offset lookups that failed during a rebalance.
     start_lookup: Option<StartOffsetLookup>,
+    stored_offsets: Option<StoredOffsets>,
     limits: MemberLimits,
     records: Vec<Records>,
     /// Size of the largest record in the last batch that had any.
@@ -121,7 +124,7 @@ impl Member {
     pub(crate) fn new(
         target: ClientTarget,
         switched: bool,
-        OpenedClient { mut client, assigned, lookup_clients }: OpenedClient,
+        OpenedClient { mut client, assigned, lookup_clients, stored_offsets }: OpenedClient,
         pool: Pool,
         mut limits: MemberLimits,
     ) -> Self {
@@ -136,6 +139,7 @@ impl Member {
             client,
             lookup_clients,
             start_lookup: None,
+            stored_offsets,
             limits,
             records: Vec::new(),
             record_size: INITIAL_RECORD_SIZE,
@@ -237,6 +241,12 @@ impl Member {
             store.give_up_on_due_sends();
         }
         self.resolve_start_offsets();
+        if let Some(stored) =
+            self.stored_offsets.as_mut().filter(|_| directive.hold != Some(PauseReason::Leaving))
+            && stored.poll(&self.assigned, &*self.client)
+        {
+            self.commits.not_later_than(Instant::now());
+        }
         self.regulate(directive);
         self.submit_delayed(directive);
         self.submit_waiting_batches(directive);

@@ -86,7 +86,8 @@ pub(crate) struct Options {
     pub(crate) drain_timeouts: DrainTimeouts,
     pub(crate) mode: ModeOptions,
     pub(crate) on_assignment: Option<AssignmentCallback>,
-    /// The runtime of `on_assignment`, set when the subscription starts.
+    pub(crate) start_offsets: Option<AssignmentCallback>,
+    /// The runtime of the callbacks, set when the subscription starts.
     pub(crate) runtime: Option<Handle>,
     pub(crate) client_id: String,
     /// The client consumes one of the subscription's several topics.
@@ -161,6 +162,7 @@ impl Default for Options {
             },
             mode: ModeOptions::default(),
             on_assignment: None,
+            start_offsets: None,
             runtime: None,
             client_id: "zms-sdk".to_owned(),
             is_one_of_several: false,

@@ -38,6 +38,7 @@ use crate::{
         scheduler::Wakeup,
         status::{
             counts::{Gauge, Stats},
+            health::Cause,
             inspection::{DrainLag, PauseReason},
         },
     },
@@ -102,6 +103,10 @@ pub(crate) struct AssignedPartitions {
     copy: OnceLock<TopicCopy>,
     /// `None` without an assignment callback.
     pub(crate) notifier: Option<AssignmentNotifier>,
+    /// Whether the application supplies start offsets.
+    pub(crate) has_stored_offsets: bool,
+    /// Why partitions are waiting for those offsets, if the callback has failed or is stuck.
+    pub(crate) stored_offsets_problem: Mutex<Option<Cause>>,
     /// How long a revocation waits for running handlers.
     drain_limit: Duration,
     /// Cloned before use, because applying it queries the cluster.
@@ -125,6 +130,11 @@ pub(crate) struct AssignedPartitions {
 pub(crate) struct PartitionState {
     /// `None` until the start offset is known.
     pub(crate) assignment: Option<Arc<PartitionEpoch>>,
+    /// Where the group would start, while the application may still supply another offset. A commit of it could
+    /// pass over records, and let a migration or a deletion go ahead without them.
+    pub(crate) withheld: Option<StartOffset>,
+    /// The log has been seen to end here, so a higher stored offset counts records that it has lost.
+    pub(crate) max_stored_offset: Option<i64>,
     /// Assigned during the current poll, whose records may therefore predate the assignment.
     pub(crate) fresh: bool,
     /// The client must seek to the tracker's next offset before it fetches again.
@@ -156,6 +166,8 @@ impl PartitionState {
         let paused = if assignment.is_none() { Some(PauseReason::Starting) } else { hold };
         Self {
             assignment,
+            withheld: None,
+            max_stored_offset: None,
             fresh: true,
             seek: false,
             log_start: 0,
@@ -167,6 +179,10 @@ impl PartitionState {
             obstacle: None,
             standstill: None,
         }
+    }
+
+    pub(crate) fn is_unresolved(&self) -> bool {
+        self.assignment.is_none() && self.withheld.is_none()
     }
 
     fn committed(&self) -> Option<i64> {
@@ -193,6 +209,8 @@ impl AssignedPartitions {
             committer,
             recreated_topic_id: OnceLock::new(),
             notifier: None,
+            has_stored_offsets: false,
+            stored_offsets_problem: Mutex::default(),
             drain_limit,
             policy: Mutex::new(policy),
             hold: Mutex::default(),
@@ -328,12 +346,18 @@ impl AssignedPartitions {
 
     /// Returns the partitions whose start offset is not known yet.
     pub(crate) fn unresolved(&self) -> Vec<i32> {
-        self.states().iter().filter(|(_, state)| state.assignment.is_none()).map(|(p, _)| *p).collect()
+        self.states().iter().filter(|(_, state)| state.is_unresolved()).map(|(p, _)| *p).collect()
     }
 
     /// Starts partitions whose lookup finished after the rebalance. A seek in the meantime takes precedence.
-    pub(crate) fn start_late(&self, starts: BTreeMap<i32, StartOffset>) {
+    pub(crate) fn start_late(&self, mut starts: BTreeMap<i32, StartOffset>) {
+        let withheld = self.withhold(&mut starts);
         let mut states = self.states();
+        for (partition, start) in withheld {
+            if let Some(state) = states.get_mut(&partition).filter(|state| state.is_unresolved()) {
+                state.withheld = Some(start);
+            }
+        }
         for (partition, start) in starts {
             if let Some(state) = states.get_mut(&partition).filter(|state| state.assignment.is_none()) {
                 report_starts(self, [(&partition, &start)]);
@@ -341,6 +365,17 @@ impl AssignedPartitions {
                 state.seek = true;
             }
         }
+    }
+
+    /// Takes out the starts that follow from neither a commit nor a migration, if the application may know better.
+    fn withhold(&self, starts: &mut BTreeMap<i32, StartOffset>) -> BTreeMap<i32, StartOffset> {
+        if !self.has_stored_offsets || self.policy().migration.is_some() {
+            return BTreeMap::new();
+        }
+        let (withheld, committed) =
+            std::mem::take(starts).into_iter().partition(|(_, it)| it.committed.is_none());
+        *starts = committed;
+        withheld
     }
 
     /// Returns `true` while a history copy leaves the start offsets unknown.
@@ -365,7 +400,7 @@ impl AssignedPartitions {
         }
         state.assignment = Some(self.open(partition, StartOffset::uncommitted(offset)));
         state.seek = true;
-        state.not_due = None;
+        (state.not_due, state.withheld) = (None, None);
         self.request_purge();
         true
     }
@@ -448,7 +483,8 @@ impl AssignmentListener for AssignedPartitions {
         // A partition can be assigned again without a revocation. Earlier work must not count in the new epoch.
         self.close(self.take(partitions));
         self.notify_released(partitions, AssignmentKind::Lost, Instant::now());
-        let starts = start_offsets(self, control, partitions, self.drain_limit);
+        let mut starts = start_offsets(self, control, partitions, self.drain_limit);
+        let mut withheld = self.withhold(&mut starts);
         report_starts(self, &starts);
         let hold = *self.hold.lock();
         let paused = self.shared.pauses.lock().clone();
@@ -457,6 +493,7 @@ impl AssignmentListener for AssignedPartitions {
             let assignment = starts.get(&partition).map(|start| self.open(partition, start.clone()));
             assignments.extend(assignment.clone());
             let mut state = PartitionState::new(assignment, hold.or_else(|| paused.reason(partition)));
+            state.withheld = withheld.remove(&partition);
             if self.notifier.is_some() {
                 state.notification = Notification::New;
                 state.paused.get_or_insert(PauseReason::Starting);

@@ -16,7 +16,7 @@ use zms_core::backoff::Backoff;
 
 use crate::consumer::{
     handler::{
-        assignment::{AssignmentCallback, AssignmentChange, AssignmentKind, CallbackTask},
+        assignment::{AssignmentCallback, AssignmentChange, AssignmentKind, CallResult, CallbackTask},
         delivery::Origin,
         log_id::TopicCopy,
     },
@@ -24,8 +24,8 @@ use crate::consumer::{
     status::{counts::Stats, health::Cause},
 };
 
-/// The backoff between attempts of `Assigned`.
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
+/// The backoff between attempts of `Assigned`, and of the callback for start offsets.
+pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 /// `Revoked` and `Lost` get at least this long, even if handlers have used up the deadline.
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a revocation waits for an unfinished `Assigned` before it cancels it.
@@ -43,11 +43,13 @@ pub(crate) enum Notification {
     OnDemand,
     /// The partition is paused until the callback has succeeded.
     Due,
+    /// The partition is paused until the application has supplied its start offset.
+    AwaitsOffset,
 }
 
 impl Notification {
     pub(crate) fn pauses(self) -> bool {
-        matches!(self, Self::New | Self::Due)
+        matches!(self, Self::New | Self::Due | Self::AwaitsOffset)
     }
 }
 
@@ -74,10 +76,12 @@ struct Calls {
 }
 
 impl AssignmentNotifier {
-    /// Returns `None` if the subscription has no callback.
+    /// Returns `None` if the subscription has neither callback.
     pub(crate) fn new(options: &Options, origin: &Arc<Origin>, stats: &Arc<Stats>) -> Option<Self> {
+        // Start offsets are due at the same times as `Assigned`.
+        let idle = || options.start_offsets.as_ref().map(|_| AssignmentCallback::new(|_| async {}));
         Some(Self {
-            callback: options.on_assignment.as_ref()?.for_client(),
+            callback: options.on_assignment.clone().or_else(idle)?.for_client(),
             runtime: options.runtime.clone()?,
             origin: Arc::clone(origin),
             stats: Arc::clone(stats),
@@ -163,7 +167,7 @@ impl AssignmentNotifier {
         self.callback.spawn(&self.runtime, AssignmentChange::new(kind, &self.origin, copy, partitions))
     }
 
-    fn end_assigned(&self, calls: &mut Calls, partitions: Vec<i32>, result: Result<(), String>) {
+    fn end_assigned(&self, calls: &mut Calls, partitions: Vec<i32>, result: CallResult) {
         let Err(reason) = result else {
             calls.partitions.extend(partitions.into_iter().map(|partition| (partition, true)));
             return self.clear_failures(calls);

@@ -8,7 +8,10 @@ use zms_core::consumer::{
     start_offset::{StartNotice, StartOffset, StartQuery},
 };
 
-use super::assigned::{AssignedPartitions, PartitionState};
+use super::{
+    assigned::{AssignedPartitions, PartitionState},
+    notifier::Notification,
+};
 use crate::{
     consumer::handler::delivery::Origin,
     engine::{CommittedOffset, ConsumerControl},
@@ -100,6 +103,10 @@ pub(crate) fn rewind(
     state.assignment = Some(assigned.open(partition, StartOffset::uncommitted(offset)));
     // The seek also clears the client's own position, which never decreases by itself.
     (state.fresh, state.seek) = (true, true);
+    // A handler that compares offsets with its stored one would discard the records that replace the lost ones.
+    if assigned.has_stored_offsets {
+        (state.notification, state.max_stored_offset) = (Notification::AwaitsOffset, Some(refetched));
+    }
     assigned.request_purge();
 }
 

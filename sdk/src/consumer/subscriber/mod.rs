@@ -305,6 +305,46 @@ impl Subscriber {
         self
     }
 
+    /// Sets an async callback that supplies start offsets, for a service that stores each offset in the same
+    /// database transaction as the message's effect.
+    ///
+    /// The callback gets partitions that are about to be read, after any [`on_assignment`](Self::on_assignment)
+    /// callback. It returns the offset of the next message for each of their
+    /// [`log_ids`](crate::consumer::AssignmentChange::log_ids) that it has one for. Other logs start where the
+    /// group would. The subscription still commits, so the lag, migrations and deletion guards work as usual.
+    ///
+    /// The partitions stay paused until the callback has succeeded. It is repeated after an error, a panic or a
+    /// rebalance, and the health reports a failure. If retention has deleted the message at an offset, the
+    /// subscription logs and counts that, and starts at the oldest one. An offset beyond the end of its log counts
+    /// as a failure, because the handler would discard new messages.
+    ///
+    /// A member that has lost a partition may still be running a handler. The handler must therefore read the
+    /// stored offset in its transaction, and skip the messages below it. The example `exactly_once` shows that.
+    ///
+    /// The subscription must be a group's member in [partition order](crate::consumer::Ordering::Partition),
+    /// without a retry topic or broadcast.
+    ///
+    /// ```no_run
+    /// # use std::collections::HashMap;
+    /// # async fn load_offsets(_: &[String]) -> std::io::Result<HashMap<String, i64>> { Ok(HashMap::new()) }
+    /// # fn subscribe(zms: &zms_sdk::Zms) -> zms_sdk::Subscriber {
+    /// zms.subscribe("billing").start_offsets(|logs| async move { load_offsets(&logs.log_ids).await })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn start_offsets<F, O, E>(
+        mut self,
+        callback: impl FnMut(AssignmentChange) -> F + Send + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<O, E>> + Send + 'static,
+        O: IntoIterator<Item = (String, i64)> + 'static,
+        E: std::fmt::Display + 'static,
+    {
+        self.options.start_offsets = Some(AssignmentCallback::for_start_offsets(callback));
+        self
+    }
+
     /// Sets `client.id`. Default: the handle's [`instance`](crate::ZmsBuilder::instance).
     #[must_use]
     pub fn client_id(mut self, id: impl Into<String>) -> Self {

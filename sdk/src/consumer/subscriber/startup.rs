@@ -39,7 +39,7 @@ pub(super) fn start(
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
 ) -> Result<Subscription, SubscribeError> {
-    if options.on_assignment.is_some() {
+    if options.on_assignment.is_some() || options.start_offsets.is_some() {
         options.runtime = Some(runtime_of(&binding)?);
     }
     let (group, others) = (binding.group.clone(), std::mem::take(&mut binding.other_topics));
@@ -50,6 +50,7 @@ pub(super) fn start(
             "batch_wait needs a batch handler, but this handler takes one message".to_owned(),
         ));
     }
+    check_start_offsets(&binding, &options).map_err(|reason| invalid(format!("start_offsets {reason}")))?;
     let reader = RetryReader::split_off(&mut binding, &mut options).map_err(invalid)?;
     let options = options.for_each_of(1 + others.len()).map_err(invalid)?;
     let mut limiter =
@@ -81,6 +82,25 @@ pub(super) fn start(
     }
     failure_topics.watch(&control.0[0], is_member);
     Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
+}
+
+/// Refuses the options under which one offset for each log cannot describe what has been handled.
+fn check_start_offsets(binding: &GroupBinding, options: &Options) -> Result<(), &'static str> {
+    if options.start_offsets.is_none() {
+        Ok(())
+    } else if options.ordering != Ordering::Partition {
+        Err(
+            "needs partition order, because other orders handle a message before earlier ones of its partition",
+        )
+    } else if options.retry.has_retry_topic || binding.retries.is_some() {
+        Err("excludes a retry topic, because a retry is handled after later messages of its partition")
+    } else if options.mode.is_manual_assign() || binding.route.borrow().broadcast {
+        Err(
+            "needs a group without broadcast, because a migration waits only for such a group while it is stopped",
+        )
+    } else {
+        Ok(())
+    }
 }
 
 /// The handler, limits and retry topic that the poll loops of a subscription share.
@@ -171,7 +191,7 @@ fn standby_client(
     options: Options,
 ) -> StandbyClient {
     // These may refer to the handle, which must not keep itself alive.
-    let options = Options { dead_letters: None, on_assignment: None, ..options };
+    let options = Options { dead_letters: None, on_assignment: None, start_offsets: None, ..options };
     let spec_on = move |cluster| {
         let route = GroupRoute { cluster, ..GroupRoute::clone(&routes.borrow()) };
         consumer_spec(&route, &options, &Mode::of(&options.mode, &route)?).map(TrialSpec::Consumer)

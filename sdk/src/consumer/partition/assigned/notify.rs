@@ -15,9 +15,14 @@ impl AssignedPartitions {
             Notification::New,
             if is_secondary { Notification::OnDemand } else { Notification::Due },
         );
+        // Such a partition is not fetched, so no record would make it due.
+        let withheld =
+            self.partitions_where(|it| it.notification == Notification::OnDemand && it.withheld.is_some());
+        self.set_notifications(&withheld, Notification::Due);
         let Some(copy) = self.copy() else { return };
         let due = self.partitions_where(|state| state.notification == Notification::Due);
-        self.set_notifications(&notifier.poll_assigned(copy, due), Notification::Done);
+        let next = if self.has_stored_offsets { Notification::AwaitsOffset } else { Notification::Done };
+        self.set_notifications(&notifier.poll_assigned(copy, due), next);
     }
 
     /// Calls `Revoked` or `Lost`, and waits for it until `deadline`. Returns `false` if the partitions' offsets must not be
@@ -58,7 +63,7 @@ impl AssignedPartitions {
         self.replace_notifications(Notification::OnDemand, Notification::Due);
     }
 
-    fn partitions_where(&self, matches: impl Fn(&PartitionState) -> bool) -> Vec<i32> {
+    pub(crate) fn partitions_where(&self, matches: impl Fn(&PartitionState) -> bool) -> Vec<i32> {
         self.states().iter().filter(|(_, state)| matches(state)).map(|(partition, _)| *partition).collect()
     }
 
