@@ -103,6 +103,20 @@ impl Record {
         self.others.get(RETIREMENTS).and_then(|all| all.get(cluster.as_str())?.as_i64()).unwrap_or(0)
     }
 
+    /// Takes over the counts of `previous`, the record of a topic whose copies on `clusters` have been deleted.
+    #[doc(hidden)]
+    pub fn succeed<'a>(&mut self, previous: &Self, clusters: impl IntoIterator<Item = &'a ClusterName>) {
+        self.others.set(RETIREMENTS, previous.others.get(RETIREMENTS));
+        clusters.into_iter().for_each(|cluster| self.count_retirement(cluster));
+    }
+
+    fn count_retirement(&mut self, cluster: &ClusterName) {
+        let mut counts: Map =
+            self.others.get(RETIREMENTS).and_then(|all| all.as_object().cloned()).unwrap_or_default();
+        counts.insert(cluster.to_string(), self.retirements(cluster).saturating_add(1).into());
+        self.others.set(RETIREMENTS, Some(Value::Object(counts)));
+    }
+
     /// Returns the clusters that have a note.
     #[doc(hidden)]
     pub fn noted_clusters(&self) -> Vec<ClusterName> {
@@ -127,10 +141,7 @@ impl Record {
     #[doc(hidden)]
     pub fn set_copy_note(&mut self, cluster: &ClusterName, note: Option<&CopyNote>) {
         if note == Some(&CopyNote::Retired) && !self.has_retired(cluster) {
-            let mut counts: Map =
-                self.others.get(RETIREMENTS).and_then(|all| all.as_object().cloned()).unwrap_or_default();
-            counts.insert(cluster.to_string(), self.retirements(cluster).saturating_add(1).into());
-            self.others.set(RETIREMENTS, Some(Value::Object(counts)));
+            self.count_retirement(cluster);
         }
         let mut notes: Map =
             self.others.get(FIELD).and_then(|all| all.as_object().cloned()).unwrap_or_default();

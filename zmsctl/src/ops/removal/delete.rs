@@ -2,11 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures_util::future::join_all;
 use zms_core::{
     metadata::path,
-    migration::{DeletionLock, Owner},
+    migration::{DeletionLock, Owner, Record},
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -172,7 +171,8 @@ impl Deletion {
         if self.topic.entry.is_some() {
             admin.remove_topic(topic, Safety::Checked).await?;
         }
-        forget_migrations(admin.registry(), topic).await
+        let deleted: Vec<_> = self.copies.iter().map(|(copy, _)| copy.cluster.name().clone()).collect();
+        forget_migrations(admin.registry(), topic, &deleted).await
     }
 }
 
@@ -228,8 +228,13 @@ async fn check_producers(copy: &TopicCopy) -> Vec<Check> {
 }
 
 /// Keeps a later topic of this name from inheriting offsets, fences and barriers. The record's node stays,
-/// because its version must never start again.
-async fn forget_migrations(registry: &SharedRegistry, topic: &TopicName) -> Result<(), Problem> {
+/// because its version must never start again. It counts the `deleted` copies, so that the logs of a later topic
+/// get other ids.
+async fn forget_migrations(
+    registry: &SharedRegistry,
+    topic: &TopicName,
+    deleted: &[ClusterName],
+) -> Result<(), Problem> {
     let record = path::migration(topic);
     let children = registry.children(&record).await?.unwrap_or_default();
     for child in children.iter().filter(|child| !DeletionLock::is_node(child)) {
@@ -239,11 +244,8 @@ async fn forget_migrations(registry: &SharedRegistry, topic: &TopicName) -> Resu
         }
     }
     let Some(node) = registry.read(&record).await? else { return Ok(()) };
-    Ok(registry
-        .commit(vec![Op::Set {
-            path: record,
-            data: Bytes::from_static(DeletionLock::BLANK_RECORD),
-            version: node.version,
-        }])
-        .await?)
+    let parse = |data: &[u8]| Record::parse(&record, data).ok().flatten().unwrap_or_default();
+    let mut blank = parse(DeletionLock::BLANK_RECORD);
+    blank.succeed(&parse(&node.data), deleted);
+    Ok(registry.commit(vec![Op::Set { path: record, data: blank.encode(), version: node.version }]).await?)
 }
