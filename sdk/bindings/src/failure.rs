@@ -127,6 +127,7 @@ impl From<SeekError> for Failure {
             }
             SeekError::UnknownTopic { .. } => failure(FailureKind::Config),
             SeekError::NotHeld { .. } => failure(FailureKind::Subscription).caused_by(Some("not_assigned")),
+            SeekError::SeveralClusters { .. } => failure(FailureKind::Subscription).retryable_if(true),
             SeekError::NoAnswer { .. } => {
                 failure(FailureKind::Subscription).caused_by(Some("unreachable")).retryable_if(true)
             }

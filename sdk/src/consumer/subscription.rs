@@ -13,6 +13,8 @@ use std::{
 
 use futures_util::future::try_join_all;
 
+use zms_core::metadata::name::ClusterName;
+
 use super::{
     control::{
         context::{Dropped, Phase, SubscriptionContext},
@@ -21,6 +23,7 @@ use super::{
         stop::StopDeadline,
     },
     group_binding::SubscriptionControl,
+    handler::assignment::calling_client,
     partition::pauses::Paused,
     status::{
         error::{Fault, NotReady, ShutdownError},
@@ -236,12 +239,16 @@ impl Subscription {
     /// The new offset is committed, even if it is lower than before. Queued messages are discarded. A running handler
     /// finishes before the first message at the new offset starts, and its outcome is ignored.
     ///
+    /// A seek that an assignment callback awaits itself applies to the cluster of that call. To start at offsets that
+    /// the service has stored, use [`Subscriber::start_offsets`](crate::Subscriber::start_offsets) instead.
+    ///
     /// Dropping the future does not cancel the seek.
     ///
     /// # Errors
     /// Fails if the partition is not assigned to this subscription, the offset lookup fails, or the subscription has
     /// ended. The partition's offset is then unchanged. If the group has several topics, it fails with
-    /// [`SeekError::SeveralTopics`]: use [`seek_topic`](Self::seek_topic).
+    /// [`SeekError::SeveralTopics`]: use [`seek_topic`](Self::seek_topic). Any other seek fails with
+    /// [`SeekError::SeveralClusters`] while the subscription reads the partition on two clusters.
     pub async fn seek(&self, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
         match self.control.own() {
             [only] => Self::seek_in(only, partition, to).await,
@@ -260,14 +267,44 @@ impl Subscription {
         Self::seek_in(context.ok_or_else(unknown)?, partition, to).await
     }
 
-    async fn seek_in(context: &SubscriptionContext, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
-        let closed = || SeekError::Closed { group: context.group.clone() };
+    async fn seek_in(
+        primary: &Arc<SubscriptionContext>,
+        partition: i32,
+        to: SeekTo,
+    ) -> Result<i64, SeekError> {
+        let (context, cluster) = seek_target(primary, partition)?;
+        let group = context.group.clone();
+        // A secondary client ends while the subscription runs.
+        let closed = || match Arc::ptr_eq(&context, primary) {
+            true => SeekError::Closed { group: group.clone() },
+            false => SeekError::NotHeld { group: group.clone(), partition },
+        };
         let (answer, answered) = tokio::sync::oneshot::channel();
-        let order = SeekRequest { partition, to, answer };
+        let order = SeekRequest { cluster, partition, to, answer };
         context.seeks.sender.send(order).await.map_err(|_| closed())?;
         context.shared.wakeup.notify();
         answered.await.map_err(|_| closed())?
     }
+}
+
+/// Returns the poll loop and the cluster that the caller of a seek means.
+fn seek_target(
+    primary: &Arc<SubscriptionContext>,
+    partition: i32,
+) -> Result<(Arc<SubscriptionContext>, ClusterName), SeekError> {
+    let (cluster, topic, secondary) = {
+        let view = primary.view();
+        (view.cluster.clone(), view.topic.clone(), view.migration.secondary.clone())
+    };
+    if let Some(caller) = calling_client().filter(|it| it.group == primary.group && it.topic == topic) {
+        let secondary = secondary.filter(|it| it.view().cluster == caller.cluster);
+        return Ok((secondary.unwrap_or_else(|| Arc::clone(primary)), caller.cluster.clone()));
+    }
+    let beside = secondary.and_then(|it| it.view().assigned.clone());
+    if beside.is_some_and(|it| it.origin.cluster != cluster && it.offers(partition)) {
+        return Err(SeekError::SeveralClusters { group: primary.group.clone(), partition });
+    }
+    Ok((Arc::clone(primary), cluster))
 }
 
 fn change_pauses(contexts: &[Arc<SubscriptionContext>], change: impl Fn(&mut Paused)) {

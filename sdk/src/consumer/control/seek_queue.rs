@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
-use zms_core::metadata::name::GroupName;
+use zms_core::metadata::name::{ClusterName, GroupName};
 
 /// Callers wait once this many seeks are queued.
 const CAPACITY: usize = 16;
@@ -49,6 +49,19 @@ pub enum SeekError {
         /// The group.
         group: GroupName,
     },
+    /// The subscription reads the partition on two clusters, as it does after a migration's switch or a failover.
+    /// The seek can be retried once the migration has ended.
+    #[error(
+        "group {group}: partition {partition} is being read on two clusters, so a seek is ambiguous; use \
+         start_offsets to start at stored offsets"
+    )]
+    #[non_exhaustive]
+    SeveralClusters {
+        /// The group.
+        group: GroupName,
+        /// The partition.
+        partition: i32,
+    },
     /// The subscription does not consume the topic.
     #[error("group {group}: the subscription does not consume topic {topic}")]
     UnknownTopic {
@@ -68,13 +81,15 @@ pub enum SeekError {
 /// A queued seek. Dropping it tells the caller that the subscription has ended.
 #[derive(Debug)]
 pub(crate) struct SeekRequest {
+    /// The poll loop may have gone to another cluster since the call.
+    pub(crate) cluster: ClusterName,
     pub(crate) partition: i32,
     pub(crate) to: SeekTo,
     pub(crate) answer: oneshot::Sender<Result<i64, SeekError>>,
 }
 
 impl SeekRequest {
-    /// Rejects the seek because no partition is assigned.
+    /// Rejects the seek because the client does not have the partition.
     pub(crate) fn reject(self, group: &GroupName) {
         let error = SeekError::NotHeld { group: group.clone(), partition: self.partition };
         // The caller may have dropped its future.

@@ -82,7 +82,9 @@ impl SecondaryConsumer {
         let guard = PanicGuard { has_panicked: Arc::clone(&has_panicked), wakeup: Arc::clone(wakeup) };
         scheduler::spawn(wakeup, |sleeper| async move {
             let _guard = guard;
+            let context = Arc::clone(&client.context);
             let exit = run(client, state, &received, sleeper).await;
+            context.seeks.close();
             // If the handle is gone, the result is dropped, and a recalled client closes in the background.
             drop(sender.send(exit));
         })?;

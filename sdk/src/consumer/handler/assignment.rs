@@ -64,6 +64,16 @@ pub(crate) type CallResult = Result<HashMap<String, i64>, String>;
 
 type Function = dyn FnMut(AssignmentChange) -> BoxFuture<'static, CallResult> + Send;
 
+tokio::task_local! {
+    /// The client whose partitions the running callback has been told of.
+    static CALLER: Arc<Origin>;
+}
+
+/// Returns the client that has called the current task, if that task runs a callback.
+pub(crate) fn calling_client() -> Option<Arc<Origin>> {
+    CALLER.try_with(Arc::clone).ok()
+}
+
 /// The application's callback.
 #[derive(Clone)]
 pub(crate) struct AssignmentCallback {
@@ -109,16 +119,22 @@ impl AssignmentCallback {
     }
 
     /// Starts a call as a task of `runtime`.
-    pub(crate) fn spawn(&self, runtime: &Handle, change: AssignmentChange) -> CallbackTask {
+    pub(crate) fn spawn(
+        &self,
+        runtime: &Handle,
+        origin: &Arc<Origin>,
+        change: AssignmentChange,
+    ) -> CallbackTask {
         let (sender, result) = bounded(1);
         let Self { function, running } = self.clone();
+        let origin = Arc::clone(origin);
         let task = runtime.spawn(async move {
             let _running = running.lock().await;
             let call = async {
                 let future = function.lock().await(change);
                 future.await
             };
-            let caught = AssertUnwindSafe(call).catch_unwind().await;
+            let caught = AssertUnwindSafe(CALLER.scope(origin, call)).catch_unwind().await;
             // The poll thread may have stopped waiting.
             let _ = sender
                 .send(caught.unwrap_or_else(|panic| Err(format!("it panicked: {}", panic_message(panic)))));

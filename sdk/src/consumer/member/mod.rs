@@ -398,6 +398,9 @@ impl Member {
 
     /// Executes a seek and sends the result to its caller.
     pub(crate) fn seek(&mut self, request: SeekRequest, directive: PollDirective) {
+        if request.cluster != self.assigned.origin.cluster {
+            return request.reject(&self.assigned.origin.group);
+        }
         let result = seek::restart_partition(&self.assigned, self.control(), request.partition, request.to);
         if result.is_ok() {
             self.regulate(directive);

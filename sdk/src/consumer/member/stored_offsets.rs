@@ -69,8 +69,11 @@ impl StoredOffsets {
         let Some(call) = self.call.take().filter(|call| call.revision == revision) else {
             if Instant::now() >= self.retry_at {
                 let asked = AssignmentChange::new(AssignmentKind::Assigned, &assigned.origin, copy, due);
-                self.call =
-                    Some(Call { task: self.callback.spawn(&self.runtime, asked.clone()), asked, revision });
+                self.call = Some(Call {
+                    task: self.callback.spawn(&self.runtime, &assigned.origin, asked.clone()),
+                    asked,
+                    revision,
+                });
             }
             return false;
         };

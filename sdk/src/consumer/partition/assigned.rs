@@ -259,6 +259,15 @@ impl AssignedPartitions {
         hold.is_some_and(is_deliberate) || self.awaits_cutover()
     }
 
+    /// Returns whether the application may have been given `partition`, by a callback or by a message.
+    pub(crate) fn offers(&self, partition: i32) -> bool {
+        let is_ahead = *self.hold.lock() == Some(PauseReason::Ahead);
+        let is_offered = |state: &PartitionState| {
+            !matches!(state.notification, Notification::New | Notification::OnDemand)
+        };
+        !is_ahead && self.states().get(&partition).is_some_and(is_offered)
+    }
+
     /// Returns `true` once the client has received an assignment, even an empty one.
     pub(crate) fn is_joined(&self) -> bool {
         self.joined.load(Relaxed)

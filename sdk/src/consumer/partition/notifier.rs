@@ -164,7 +164,11 @@ impl AssignmentNotifier {
     }
 
     fn spawn(&self, kind: AssignmentKind, copy: TopicCopy, partitions: Vec<i32>) -> CallbackTask {
-        self.callback.spawn(&self.runtime, AssignmentChange::new(kind, &self.origin, copy, partitions))
+        self.callback.spawn(
+            &self.runtime,
+            &self.origin,
+            AssignmentChange::new(kind, &self.origin, copy, partitions),
+        )
     }
 
     fn end_assigned(&self, calls: &mut Calls, partitions: Vec<i32>, result: CallResult) {
