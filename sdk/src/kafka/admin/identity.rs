@@ -188,6 +188,8 @@ struct Brokers {
     addresses: HashMap<String, String>,
     /// The names of those that have connected while the first check was valid.
     connected: HashSet<String>,
+    /// When a connection was last admitted, by its address and by whether it carries a broker's id.
+    admitted_at: HashMap<(String, bool), Instant>,
     /// By address. These references keep a verdict for the next connection.
     checks: HashMap<String, Arc<SharedCheck>>,
 }
@@ -216,20 +218,26 @@ impl Interceptor for ConnectionCheck {
         let mut brokers = self.brokers.lock();
         let address = brokers.locate(&name);
         let is_recent = self.check.verified_at.is_some_and(|at| at.elapsed() < OPEN_CHECK_VALIDITY);
+        let has_id = name.rsplit_once('/').is_some_and(|(_, id)| id.parse::<u32>().is_ok());
         if is_recent && brokers.connected.insert(name) {
             return;
         }
         let bootstrap = address.unwrap_or_else(|| self.check.cluster.bootstrap.clone());
         let target = ClusterSpec { bootstrap: bootstrap.clone(), ..self.check.cluster.clone() };
+        let key = (bootstrap.clone(), has_id);
+        let admitted_at = brokers.admitted_at.get(&key).copied();
         let shared = Arc::clone(brokers.checks.entry(bootstrap).or_insert_with(|| SharedCheck::of(&target)));
         let patience = (MIN_PATIENCE + response.round_trip * PATIENCE_ROUND_TRIPS).min(CONNECTION_TIMEOUT);
         drop(brokers);
         let (check, checked) = (self.check.share(), target.clone());
-        let verdict = shared.verdict(patience, move || check.verify(&checked));
+        let verdict = shared.verdict(patience, admitted_at, move || check.verify(&checked));
         let is_pending = verdict.is_none();
         let refusal = match verdict {
             // After a denial, the broker rejects the same credentials on the connection, which reports that.
-            Some(Verdict::Verified | Verdict::Denied) => None,
+            Some(Verdict::Verified | Verdict::Denied) => {
+                self.brokers.lock().admitted_at.insert(key, Instant::now());
+                None
+            }
             Some(Verdict::Refused(reason)) => Some(reason),
             None => Some(unverified(
                 &target,

@@ -18,8 +18,8 @@ use crate::util::thread::spawn_detached;
 /// which cannot log in delays no other.
 static CHECKS: LazyLock<Mutex<HashMap<ClusterSpec, Weak<SharedCheck>>>> = LazyLock::new(Mutex::default);
 
-/// How long a match serves new connections, if others have had to end to make room for its check. Clients need
-/// several attempts to return then, and a check for each would lack a place again.
+/// How long a match serves each client's next connection, if connections have had to end to make room for its
+/// check. Clients need several attempts to return then, and a check for each would lack a place again.
 const CONTENDED_VALIDITY: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,10 +63,11 @@ impl SharedCheck {
 
     /// Returns the verdict for a connection that has just been made, and starts `check` if that takes a new
     /// one. Returns `None` once the check has run for `patience`. The connection should end then, so that the
-    /// check can have its place.
+    /// check can have its place. `admitted_at` is when the client last got a connection like this one.
     pub(super) fn verdict(
         self: &Arc<Self>,
         patience: Duration,
+        admitted_at: Option<Instant>,
         check: impl FnOnce() -> Verdict + Send + 'static,
     ) -> Option<Verdict> {
         let connected_at = Instant::now();
@@ -74,7 +75,10 @@ impl SharedCheck {
         let mut state = self.state.lock();
         loop {
             if let Some(Finished { verdict, at, was_contended }) = &state.last {
-                let was_awaited = *was_contended && at.elapsed() < CONTENDED_VALIDITY;
+                // A connection that has ended since the match may have ended because the address has changed hands.
+                let is_in_doubt =
+                    admitted_at.is_some_and(|admitted| admitted >= *at) || state.running_since.is_some();
+                let was_awaited = *was_contended && at.elapsed() < CONTENDED_VALIDITY && !is_in_doubt;
                 let is_current = *at >= connected_at;
                 let is_own = check.is_none();
                 let applies = match verdict {
@@ -140,20 +144,22 @@ mod tests {
     #[test]
     fn a_new_connection_does_not_take_an_earlier_verdict() {
         let shared = Arc::<SharedCheck>::default();
-        assert_eq!(shared.verdict(PATIENT, || Verdict::Verified), Some(Verdict::Verified));
-        assert_eq!(shared.verdict(PATIENT, refused), Some(refused()));
-        assert_eq!(shared.verdict(PATIENT, || Verdict::Denied), Some(Verdict::Denied));
+        assert_eq!(shared.verdict(PATIENT, None, || Verdict::Verified), Some(Verdict::Verified));
+        assert_eq!(shared.verdict(PATIENT, None, refused), Some(refused()));
+        assert_eq!(shared.verdict(PATIENT, None, || Verdict::Denied), Some(Verdict::Denied));
     }
 
     #[test]
-    fn connections_that_made_room_for_a_check_take_only_its_match() {
+    fn connections_that_made_room_for_a_check_take_only_its_match_and_only_once() {
         for (verdict, expected) in [(Verdict::Verified, Verdict::Verified), (Verdict::Denied, refused())] {
             let shared = Arc::<SharedCheck>::default();
             let (finish, finished) = mpsc::sync_channel(1);
-            assert_eq!(shared.verdict(HASTY, move || finished.recv().unwrap()), None);
-            assert_eq!(shared.verdict(HASTY, refused), None);
+            assert_eq!(shared.verdict(HASTY, None, move || finished.recv().unwrap()), None);
+            assert_eq!(shared.verdict(HASTY, None, refused), None);
             finish.send(verdict).unwrap();
-            assert_eq!(shared.verdict(PATIENT, refused), Some(expected));
+            assert_eq!(shared.verdict(PATIENT, None, refused), Some(expected));
+            assert_eq!(shared.verdict(PATIENT, Some(Instant::now()), refused), Some(refused()));
+            assert_eq!(shared.verdict(PATIENT, None, refused), Some(refused()));
         }
     }
 }
