@@ -6,9 +6,9 @@
 //! keep the oldest record at its deadline, so this goes on for as long as the broker is slow.
 //!
 //! When a record expires while nothing is acknowledged, or together with a request, the producer therefore
-//! takes all records out of librdkafka. Those that may be stored, and those with little time left, fail. The
-//! others are enqueued again, which gives their requests a whole timeout. The producer then watches their
-//! original deadlines by itself.
+//! takes all records out of librdkafka. Those with little time left fail, and so do those that may be stored
+//! twice already. The others are enqueued again, which gives their requests a whole timeout. The producer
+//! then watches their original deadlines by itself.
 
 use std::{
     collections::HashMap,
@@ -46,6 +46,8 @@ pub(super) struct Renewal {
 struct Renewed {
     deadline: Instant,
     is_in_doubt: bool,
+    /// It was enqueued again although a broker may have stored it.
+    is_resent: bool,
 }
 
 impl Renewal {
@@ -161,15 +163,18 @@ impl Renewal {
         let now = Instant::now();
         for mut report in purged {
             let before = self.renewed.get(&report.record());
+            let was_resent = before.is_some_and(|it| it.is_resent);
             let renewed = Renewed {
                 deadline: before
                     .map_or(now + self.delivery_timeout.saturating_sub(report.age()), |it| it.deadline),
                 is_in_doubt: report.persistence != Persistence::Never
                     || before.is_some_and(|it| it.is_in_doubt),
+                is_resent: report.was_unanswered || was_resent,
             };
             let has_time = renewed.deadline > now + self.delivery_timeout / MARGIN_DIVISOR;
-            // With another sequence number, a broker that has stored the record would store it again.
-            let result = if has_time && !report.was_unanswered {
+            // With another sequence number, a broker that has stored the record stores it again.
+            let may_be_stored_twice = was_resent && report.was_unanswered;
+            let result = if has_time && !may_be_stored_twice {
                 native.enqueue_again(&report)
             } else {
                 Err(ErrorCode::MESSAGE_TIMED_OUT)
