@@ -24,8 +24,11 @@ fn main() -> Result<(), Box<dyn Error + Send + Sync>> {
     }
     let runtime = tokio::runtime::Runtime::new()?;
     let _context = runtime.enter();
-    let producer =
-        KafkaProducer::new(ProducerConfig::new(&properties)?, StringSerializer, ByteArraySerializer)?;
+    let producer = KafkaProducer::new(
+        ProducerConfig::new(&properties)?,
+        StringSerializer::default(),
+        ByteArraySerializer::default(),
+    )?;
     offer(Pace { rate: rate.parse()?, callers: callers.parse()? }, topics, |topic, key, sent| {
         let record = ProducerRecord::with_key(topic.to_owned(), Some(key), Some(PAYLOAD.to_vec()));
         let report = callback::new(move |_, error| sent.end(error.map_or(Ok(()), Err)));
