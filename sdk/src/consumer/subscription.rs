@@ -275,9 +275,12 @@ impl Subscription {
         let (context, cluster) = seek_target(primary, partition)?;
         let group = context.group.clone();
         // A secondary client ends while the subscription runs.
-        let closed = || match Arc::ptr_eq(&context, primary) {
-            true => SeekError::Closed { group: group.clone() },
-            false => SeekError::NotHeld { group: group.clone(), partition },
+        let closed = || {
+            if Arc::ptr_eq(&context, primary) {
+                SeekError::Closed { group: group.clone() }
+            } else {
+                SeekError::NotHeld { group: group.clone(), partition }
+            }
         };
         let (answer, answered) = tokio::sync::oneshot::channel();
         let order = SeekRequest { cluster, partition, to, answer };

@@ -175,7 +175,7 @@ impl Delivery {
     /// It has at most 43 ASCII characters. It differs between clusters, and after a copy is deleted and created
     /// again. It stays the same across restarts, releases, added partitions and a cluster's new address.
     ///
-    /// RocketMQ, and Kafka before 2.8, have no topic ids. The text then follows from the names of the cluster and
+    /// `RocketMQ`, and Kafka before 2.8, have no topic ids. The text then follows from the names of the cluster and
     /// the topic, and changes only if `zmsctl` deletes the copy. It also changes once when such a Kafka
     /// cluster gets topic ids.
     pub fn log_id(&self) -> &str {

@@ -43,7 +43,7 @@ pub(super) fn update_pauses(
             waits_for_workers |= awaits_callback.is_some() && hold.is_none();
             hold.or_else(|| requested.reason(partition))
                 .or(awaits_callback)
-                .or_else(|| at_barrier(state, barriers, partition))
+                .or_else(|| at_barrier(state, barrier::limit(assigned, barriers, partition)?))
                 .or_else(|| state.not_due.map(|_| PauseReason::NotDue))
                 .or(overload)
         };
@@ -75,8 +75,7 @@ pub(super) fn end_due_pauses(assigned: &AssignedPartitions, is_urgent: bool) {
     }
 }
 
-fn at_barrier(state: &PartitionState, barriers: &ConsumerBarriers, partition: i32) -> Option<PauseReason> {
-    let limit = barrier::limit(barriers, partition)?;
+fn at_barrier(state: &PartitionState, limit: i64) -> Option<PauseReason> {
     (state.assignment.as_ref()?.progress().tracker.next() >= limit).then_some(PauseReason::Barrier)
 }
 

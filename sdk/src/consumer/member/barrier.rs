@@ -103,6 +103,12 @@ impl BarrierGate {
 }
 
 /// Returns the offset from which the records of `partition` must not be delivered yet.
-pub(super) fn limit(barriers: &ConsumerBarriers, partition: i32) -> Option<i64> {
-    barriers.limit(usize::try_from(partition).ok()?)
+pub(super) fn limit(
+    assigned: &AssignedPartitions,
+    barriers: &ConsumerBarriers,
+    partition: i32,
+) -> Option<i64> {
+    let index = usize::try_from(partition).ok()?;
+    let read_limit = assigned.read_limits.as_ref().map(|limits| limits.get(index).copied().unwrap_or(0));
+    barriers.limit(index).into_iter().chain(read_limit).min()
 }

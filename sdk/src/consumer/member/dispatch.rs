@@ -47,8 +47,10 @@ pub(super) fn dispatch(
             }
             Some(state) if !state.fresh && state.assignment.is_some() => {
                 state.not_due = state.not_due.or_else(|| pool.first_not_due(&records));
-                let limits =
-                    [barrier::limit(barriers, records.partition()), state.not_due.map(|it| it.offset)];
+                let limits = [
+                    barrier::limit(assigned, barriers, records.partition()),
+                    state.not_due.map(|it| it.offset),
+                ];
                 let reached =
                     limits.into_iter().flatten().min().filter(|limit| truncate(&mut records, *limit));
                 let dropped = deliver(assigned, state, records, pool, now, &mut gaps);

@@ -153,7 +153,7 @@ fn start_all(
                 start(assigned, partition, state, Some(stored));
             }
             Err(reason) => {
-                drop(refused.insert(partition, format!("the offset {offset} of log {id} {reason}")))
+                refused.insert(partition, format!("the offset {offset} of log {id} {reason}"));
             }
         }
     }

@@ -59,6 +59,8 @@ pub(crate) struct SubscriptionShared {
     pub(crate) pauses: Mutex<Paused>,
     /// For offsets that are not committed to the broker.
     pub(crate) offset_stores: OffsetStores,
+    /// The offsets at which the next clients stop, while a standalone reader reads a copy that it has missed.
+    pub(crate) read_limits: Mutex<Option<Vec<i64>>>,
     pub(crate) tags: Option<Tags>,
     /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
@@ -77,6 +79,7 @@ impl SubscriptionShared {
             drain_limit,
             pauses: Mutex::default(),
             offset_stores,
+            read_limits: Mutex::default(),
             tags,
             began: Instant::now(),
             history: AssignmentHistory::default(),
@@ -103,6 +106,8 @@ pub(crate) struct AssignedPartitions {
     copy: OnceLock<TopicCopy>,
     /// `None` without an assignment callback.
     pub(crate) notifier: Option<AssignmentNotifier>,
+    /// See [`SubscriptionShared::read_limits`].
+    pub(crate) read_limits: Option<Vec<i64>>,
     /// Whether the application supplies start offsets.
     pub(crate) has_stored_offsets: bool,
     /// Why partitions are waiting for those offsets, if the callback has failed or is stuck.
@@ -201,7 +206,9 @@ impl AssignedPartitions {
         let committer = OffsetCommitter::new(Arc::clone(&shared.stats));
         // The registry may set a shorter poll interval than the application's options assume.
         let drain_limit = shared.drain_limit.min(max_poll_interval / 2);
+        let read_limits = shared.read_limits.lock().clone();
         Self {
+            read_limits,
             named_copy: TopicCopy::named(&origin.cluster, &origin.topic, 0),
             copy: OnceLock::new(),
             origin,
