@@ -2,8 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use zms_integration_tests::wait::TIMEOUT;
-use zms_sdk::{GroupName, admin::Safety};
+use zms_integration_tests::{
+    recorder::Recorder,
+    wait::{TIMEOUT, eventually},
+};
+use zms_sdk::{GroupName, Message, Subscriber, admin::Safety, testing::Sandbox};
 
 use super::{
     fixture::{Fixture, Migration},
@@ -55,5 +58,31 @@ async fn consumer_restarted_after_a_migration_drains_the_source_first() {
     }
     let _second = consume(&restarted, zms.standalone("orders").start_at("a", offsets)).await;
     restarted.assert_handled_once().await;
+    zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_reader_that_missed_several_migrations_reads_them_in_order() {
+    let sandbox = Sandbox::start(["a", "b", "c"]).await.unwrap();
+    sandbox.topic("orders", 1, "a").await.unwrap();
+    let zms = sandbox.connect().await.unwrap();
+    for (stay, cluster) in (0..).zip(["a", "b", "a", "c", "b"]) {
+        if stay > 0 {
+            sandbox.migrate("orders", cluster).await.unwrap();
+        }
+        for number in 3 * stay..3 * stay + 3 {
+            zms.send("orders", Message::new(format!("{number}"))).await.unwrap();
+        }
+    }
+    for (start_at, first) in [(&[("a", 1)][..], 1), (&[("a", 3), ("b", 2)], 5), (&[("a", 4), ("b", 3)], 7)] {
+        let calls = Recorder::new();
+        let start =
+            |reader: Subscriber, (cluster, offset): &(&str, i64)| reader.start_at(*cluster, [(0, *offset)]);
+        let reader = calls.attach(start_at.iter().fold(zms.standalone("orders"), start)).await;
+        eventually("the last message is handled", || calls.numbers().contains(&14)).await;
+        assert_eq!(calls.numbers(), (first..15).collect::<Vec<_>>(), "{start_at:?}");
+        assert_eq!(reader.inspect().counts.forced_switches, 0);
+        reader.shutdown(TIMEOUT).await.unwrap();
+    }
     zms.close(TIMEOUT).await.unwrap();
 }

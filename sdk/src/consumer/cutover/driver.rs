@@ -25,6 +25,7 @@ use zms_core::{
 use super::{
     client::{ClientDriver, ClientState},
     drain_lag::DrainLagMonitor,
+    missed_copies::{MissedCopies, Visit},
     probe::GroupOffsetsProbe,
     route_feed::RouteFeed,
     secondary::{Exit, SecondaryConsumer},
@@ -72,6 +73,8 @@ pub(crate) struct CutoverDriver {
     /// The origin of the machine's clock.
     started: Instant,
     client: ClientDriver,
+    /// The copies that a standalone reader reads before the machine runs, and the one that the machine drains.
+    missed: (Vec<Visit>, Option<Visit>),
     routes: RouteFeed,
     /// The latest route as the registry has it. The machine's route keeps old settings until the primary has probed the new ones.
     latest_route: Arc<GroupRoute>,
@@ -94,11 +97,18 @@ impl CutoverDriver {
         registration: Option<RegistrationHandle>,
     ) -> Self {
         let route = Arc::clone(&routes.borrow_and_update());
-        let start_clusters: Vec<_> = client.options.mode.start_at.keys().map(String::as_str).collect();
+        let MissedCopies { mut visits, gaps } = MissedCopies::find(&route, &client.options.mode);
+        for gap in &gaps {
+            client.report_gap(gap);
+        }
+        // The machine follows a running migration while it drains, but cannot stop before a log's end.
+        let last = visits.pop_if(|visit| visit.limits.is_none());
+        let start_clusters: Vec<_> = last.iter().map(|visit| visit.route.cluster.name.as_str()).collect();
         let membership = membership(&client, &route);
         let driver = Self {
             latest_route: Arc::clone(&route),
             machine: ConsumerCutover::new(route, membership, client.options.drain_timeouts, &start_clusters),
+            missed: (visits, last),
             started: Instant::now(),
             routes: RouteFeed::new(routes, client.context.shared.wakeup.waker()),
             client,
@@ -116,7 +126,15 @@ impl CutoverDriver {
 
     /// Runs until the subscription is stopped, then leaves the group. Returns the number of handlers still running.
     pub(crate) async fn run(mut self, sleeper: Sleeper) -> usize {
-        let first = Connecting::new(self.machine.primary().clone(), false);
+        let (visits, last) = std::mem::take(&mut self.missed);
+        for visit in visits {
+            if let Some(stopped) = self.client.read_missed(visit, &sleeper).await {
+                return self.client.close(stopped);
+            }
+        }
+        let has_arrived =
+            last.inspect(|visit| self.client.arrive(visit)).is_some_and(|it| it.arrival.is_some());
+        let first = Connecting::new(self.machine.primary().clone(), has_arrived);
         let mut primary =
             ClientState::Connecting(Connecting { resumes: self.machine.is_switching(), ..first });
         let mut workers = WorkerMonitor::new();
@@ -391,22 +409,16 @@ impl CutoverDriver {
         } else if returns {
             info!(%group, %from, %to, "leaving the cluster to drain another; the consumer returns afterwards");
         } else {
-            self.count_abandoned(lag);
+            self.client.count_abandoned(lag);
             error!(%group, %from, %to, records = lag, "switching to the new cluster although the old one is not drained: {outcome}");
         }
     }
 
     fn report_abandoned(&self, route: &GroupRoute, lag: Option<i64>, cause: AbandonCause) {
-        self.count_abandoned(lag);
+        self.client.count_abandoned(lag);
         let (group, cluster) = (&route.group, &route.cluster.name);
         warn!(%group, %cluster, topic = %route.topic, records = lag,
               "the cluster was not drained: {cause}; check `zmsctl group lag {group} --cluster {cluster}`");
-    }
-
-    fn count_abandoned(&self, lag: Option<i64>) {
-        let stats = &self.client.context.shared.stats;
-        stats.forced_switches.increment();
-        stats.passed_over_abandoned.add_u64(lag.map_or(0, i64::unsigned_abs));
     }
 
     /// Publishes the migration's state for `inspect()` and `health()`.

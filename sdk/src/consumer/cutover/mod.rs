@@ -6,13 +6,16 @@
 //! - [`CutoverDriver`] runs the machine and the primary client in the subscription's poll loop.
 //! - [`ClientDriver`] opens, polls, replaces and closes one client on the cluster that it is given.
 //! - `secondary` runs the second client of a migration in its own poll loop.
+//! - `catch_up` reads the `missed_copies` of a standalone reader, before the machine runs.
 //! - `probe` reads the group's offsets in the background, on connections that `standby` opens before a cutover.
 //!
 //! [`ConsumerCutover`]: zms_core::routing::cutover::ConsumerCutover
 
+mod catch_up;
 mod client;
 mod drain_lag;
 mod driver;
+mod missed_copies;
 mod probe;
 mod route_feed;
 mod secondary;

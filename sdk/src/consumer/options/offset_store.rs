@@ -35,6 +35,14 @@ impl InMemoryOffsetStore {
         self.0.lock().extend(offsets.into_iter().map(|offset| (offset.partition, offset)));
     }
 
+    /// Gives each partition without an offset the one at its index.
+    pub(crate) fn fill(&self, offsets: &[i64]) {
+        let mut stored = self.0.lock();
+        for (partition, &offset) in (0..).zip(offsets) {
+            stored.entry(partition).or_insert(CommittedOffset { partition, offset, metadata: String::new() });
+        }
+    }
+
     fn committed(&self, partitions: &[i32]) -> Vec<CommittedOffset> {
         let stored = self.0.lock();
         partitions.iter().filter_map(|partition| stored.get(partition).cloned()).collect()

@@ -562,9 +562,12 @@ impl Subscriber {
     /// partitions follow [`consume_from`](Self::consume_from).
     ///
     /// Offsets differ between clusters, so store them with [`Delivery::cluster`] and call this once per cluster. If
-    /// there are offsets only for a cluster that the topic has left, then after a migration the subscription drains
-    /// that cluster and continues at the cutover offsets. After a manual switch it skips that cluster and starts at the
-    /// earliest offset.
+    /// the topic has migrated since, the subscription first reads what it has missed on each cluster, in the order of
+    /// the migrations. It logs an error, and counts a forced switch, for a copy that it cannot read. After a manual
+    /// switch it skips the old cluster and starts at the earliest offset.
+    ///
+    /// A cluster's name does not tell a retired copy from a later one. Delete the offsets of a copy when it is
+    /// retired, or use a group with [`start_offsets`](Self::start_offsets), which has no such limit.
     #[must_use]
     pub fn start_at(
         mut self,

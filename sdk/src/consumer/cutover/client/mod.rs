@@ -416,7 +416,7 @@ impl ClientDriver {
     }
 
     /// Closes the client in the background. Its workers get no more records, and are awaited at shutdown.
-    fn retire(&mut self, state: ClientState, commit: bool) {
+    pub(super) fn retire(&mut self, state: ClientState, commit: bool) {
         let connecting = match state {
             ClientState::Connecting(connecting) => connecting,
             ClientState::Connected(mut connected) => {
