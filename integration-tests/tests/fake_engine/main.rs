@@ -24,6 +24,7 @@ mod rate_limit;
 mod rebalance;
 mod resize;
 mod retry;
+mod stored_offsets;
 mod stress;
 mod turns;
 mod warnings;
