@@ -34,36 +34,71 @@ type AssignmentChange struct {
 	Partitions []int32
 }
 
-type assignmentCallback = func(context.Context, AssignmentChange) error
+// callbacks has a consumer's callbacks, each of which may be nil.
+type callbacks struct {
+	onAssignment func(context.Context, AssignmentChange) error
+	startOffsets func(context.Context, []string) (map[string]int64, error)
+}
 
 // callbackSetting carries a callback through a ConsumeOption, which can only add text.
-const callbackSetting = "\x00on_assignment"
+const callbackSetting = "\x00callback"
 
 // OnAssignment calls a function whenever the consumer gets or gives up partitions, so that it can load and
 // flush their state. Calls for one topic and cluster do not overlap. The context ends when the consumer stops
 // waiting for the call.
 func OnAssignment(callback func(ctx context.Context, change AssignmentChange) error) ConsumeOption {
+	return callbackOption(func(all *callbacks) { all.onAssignment = callback })
+}
+
+// StartOffsets lets a service that stores each offset with its message's effect say where partitions start.
+// The callback gets the [LogIDs] of the logs that are about to be read, and returns the next offset of those
+// that it has. Other logs start where the group would. The partitions wait until the callback has succeeded.
+//
+// The consumer must be in partition order, without a retry topic or broadcast.
+func StartOffsets(callback func(ctx context.Context, logIDs []string) (map[string]int64, error)) ConsumeOption {
+	return callbackOption(func(all *callbacks) { all.startOffsets = callback })
+}
+
+func callbackOption(set func(*callbacks)) ConsumeOption {
 	return func(settings *[]string) {
-		*settings = append(*settings, callbackSetting, strconv.FormatUint(uint64(cgo.NewHandle(callback)), 10))
+		*settings = append(*settings, callbackSetting, strconv.FormatUint(uint64(cgo.NewHandle(set)), 10))
 	}
 }
 
-// takeCallback separates the last callback from the other settings.
-func takeCallback(settings []string) (callback assignmentCallback, others []string) {
+// takeCallbacks replaces the callbacks among the settings with their names.
+func takeCallbacks(settings []string) (all callbacks, others []string) {
 	for i := 0; i+1 < len(settings); i += 2 {
 		if settings[i] != callbackSetting {
 			others = append(others, settings[i:i+2]...)
 			continue
 		}
 		number, _ := strconv.ParseUint(settings[i+1], 10, 64)
-		callback = cgo.Handle(number).Value().(assignmentCallback)
+		cgo.Handle(number).Value().(func(*callbacks))(&all)
 		cgo.Handle(number).Delete()
 	}
-	return callback, others
+	if all.onAssignment != nil {
+		others = append(others, "callback", "on_assignment")
+	}
+	if all.startOffsets != nil {
+		others = append(others, "callback", "start_offsets")
+	}
+	return all, others
+}
+
+func (c callbacks) call(ctx context.Context, encoded decoder, native *C.ZmsAssignment) error {
+	change, logIDs, asksForOffsets := encoded.change()
+	if !asksForOffsets {
+		return c.onAssignment(withLogIDs(ctx, logIDs), change)
+	}
+	offsets, err := c.startOffsets(ctx, logIDs)
+	for log, offset := range offsets {
+		C.zms_assignment_add_offset(native, textSlice(log), C.int64_t(offset))
+	}
+	return err
 }
 
 // callBack makes the call that an event asks for, and reports its result.
-func callBack(parent context.Context, callback assignmentCallback, event result) {
+func callBack(parent context.Context, all callbacks, event result) {
 	native := (*C.ZmsAssignment)(event.handle)
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
@@ -75,8 +110,7 @@ func callBack(parent context.Context, callback assignmentCallback, event result)
 		}
 		C.zms_assignment_end(native, textSlice(reason))
 	}()
-	encoded := decoder(event.text)
-	if err := callback(ctx, encoded.change()); err != nil {
+	if err := all.call(ctx, decoder(event.text), native); err != nil {
 		reason = cmp.Or(err.Error(), "it returned an error")
 	} else {
 		reason = ""

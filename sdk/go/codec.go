@@ -72,8 +72,9 @@ func (d *decoder) field() []byte {
 }
 
 // delivery decodes one delivery, whose slices share the decoder's memory.
-func (d *decoder) delivery(names *names) *Delivery {
-	delivery := &Delivery{
+func (d *decoder) delivery(names *names) (delivery *Delivery, logID string) {
+	logID = names.of(d.field())
+	delivery = &Delivery{
 		Cluster:   names.of(d.field()),
 		Topic:     names.of(d.field()),
 		Value:     d.field(),
@@ -87,15 +88,17 @@ func (d *decoder) delivery(names *names) *Delivery {
 	for range d.number() {
 		delivery.Headers = append(delivery.Headers, Header{names.of(d.field()), d.field()})
 	}
-	return delivery
+	return delivery, logID
 }
 
-func (d *decoder) change() AssignmentChange {
-	change := AssignmentChange{Kind: AssignmentKind(d.field()), Cluster: string(d.field()), Topic: string(d.field())}
+func (d *decoder) change() (change AssignmentChange, logIDs []string, asksForOffsets bool) {
+	change = AssignmentChange{Kind: AssignmentKind(d.field()), Cluster: string(d.field()), Topic: string(d.field())}
+	asksForOffsets = d.number() != 0
 	for len(*d) > 0 {
 		change.Partitions = append(change.Partitions, int32(d.number()))
+		logIDs = append(logIDs, string(d.field()))
 	}
-	return change
+	return change, logIDs, asksForOffsets
 }
 
 func timeOf(ms int64) time.Time {

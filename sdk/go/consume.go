@@ -31,6 +31,20 @@ func Group(ctx context.Context) string {
 	return group
 }
 
+type logIDsKey struct{}
+
+// LogIDs returns the texts under which a service stores offsets; see [StartOffsets]. Each names one partition
+// of one copy of the topic. A handler's context has one for each of its deliveries, and that of an assignment
+// callback has one for each of its partitions, in the same order. For any other context the result is nil.
+func LogIDs(ctx context.Context) []string {
+	ids, _ := ctx.Value(logIDsKey{}).([]string)
+	return ids
+}
+
+func withLogIDs(ctx context.Context, ids []string) context.Context {
+	return context.WithValue(ctx, logIDsKey{}, ids)
+}
+
 type stoppingKey struct{}
 
 // Stopping returns a channel that is closed when the consumer starts to give up the partition of a handler's
@@ -55,7 +69,8 @@ func (c *Client) Consume(ctx context.Context, group string, handler Handler, opt
 		return errNoHandler
 	}
 	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names *names) error {
-		delivery := encoded.delivery(names)
+		delivery, logID := encoded.delivery(names)
+		ctx = withLogIDs(ctx, []string{logID})
 		if c.tracer == nil {
 			return handler(ctx, delivery)
 		}
@@ -73,9 +88,12 @@ func (c *Client) ConsumeBatches(
 	options = append([]ConsumeOption{consumeOption("batch", strconv.Itoa(limit))}, options...)
 	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names *names) error {
 		var deliveries []*Delivery
+		var logIDs []string
 		for len(encoded) > 0 {
-			deliveries = append(deliveries, encoded.delivery(names))
+			delivery, logID := encoded.delivery(names)
+			deliveries, logIDs = append(deliveries, delivery), append(logIDs, logID)
 		}
+		ctx = withLogIDs(ctx, logIDs)
 		if c.tracer == nil {
 			return handler(ctx, deliveries)
 		}
@@ -110,11 +128,11 @@ func (c *Client) consume(ctx context.Context, group string, options []ConsumeOpt
 		context.AfterFunc(isKnown, func() { startWorker(shared, (*C.ZmsWorker)(r.handle)) })
 	}})
 	defer unregister(workers)
-	callback, settings := takeCallback(settings)
+	all, settings := takeCallbacks(settings)
 	var assignments *C.uint64_t
-	if callback != nil {
+	if all.onAssignment != nil || all.startOffsets != nil {
 		token := register(receiver{lasting: true, receive: func(r result) {
-			context.AfterFunc(isKnown, func() { callBack(parent, callback, r) })
+			context.AfterFunc(isKnown, func() { callBack(parent, all, r) })
 		}})
 		defer unregister(token)
 		assignments = &token

@@ -114,6 +114,8 @@ ZmsTask *zms_subscribe(uint64_t token,
 
 ZmsTask *zms_assignment_await_expiry(uint64_t token, const ZmsAssignment *assignment);
 
+void zms_assignment_add_offset(ZmsAssignment *assignment, ZmsSlice log_id, int64_t offset);
+
 void zms_assignment_end(ZmsAssignment *assignment, ZmsSlice failure);
 
 void zms_subscription_pause(const ZmsSubscription *subscription, ZmsSlice partitions, bool pause);

@@ -13,7 +13,8 @@ use crate::{
 };
 
 /// Joins `group`. `settings` are those of the `[consumer]` section, and `batch`, `batch_wait`, `broadcast`,
-/// `consume_from`, `instance_id`, `timeout` and any number of `tag`.
+/// `consume_from`, `instance_id`, `timeout` and any number of `tag`. Each `callback` names one whose calls go
+/// to `start_call`: `on_assignment` or `start_offsets`.
 ///
 /// # Errors
 /// Fails if a setting is invalid or the group cannot be resolved.
@@ -22,7 +23,7 @@ pub async fn subscribe(
     group: String,
     settings: Settings,
     start_worker: impl Fn(ExternalWorker) + Send + Sync + 'static,
-    on_assignment: Option<StartCall>,
+    start_call: Option<StartCall>,
 ) -> Result<Subscription, Failure> {
     let mut subscriber = client.zms.subscribe(&group);
     let mut batch = None;
@@ -51,15 +52,17 @@ pub async fn subscribe(
                 subscriber = subscriber.timeout(timeout.ok_or_else(|| invalid("a positive duration"))?);
             }
             "instance_id" => subscriber = subscriber.instance_id(value),
+            "callback" => {
+                let installed =
+                    start_call.clone().and_then(|start| assignment::install(subscriber, &value, start));
+                subscriber = installed.ok_or_else(|| invalid("on_assignment or start_offsets"))?;
+            }
             "tag" => tags.push(value),
             _ => others.push((name, value)),
         }
     }
     if !tags.is_empty() {
         subscriber = subscriber.tags(tags);
-    }
-    if let Some(start) = on_assignment {
-        subscriber = subscriber.on_assignment(assignment::callback(start));
     }
     Ok(subscriber.with_settings(&others)?.handle_external(batch, start_worker).await?)
 }

@@ -104,9 +104,12 @@ pub(crate) fn put_field(buffer: &mut Vec<u8>, field: Option<&[u8]>) {
 }
 
 pub(crate) fn put_delivery(buffer: &mut Vec<u8>, delivery: &Delivery) {
-    let [cluster, topic] =
-        [delivery.cluster().as_str(), delivery.topic().as_str()].map(|it| Some(it.as_bytes()));
-    for field in [cluster, topic, delivery.payload(), delivery.key(), delivery.id().map(str::as_bytes)] {
+    let [cluster, topic, log_id] =
+        [delivery.cluster().as_str(), delivery.topic().as_str(), delivery.log_id()]
+            .map(|it| Some(it.as_bytes()));
+    for field in
+        [log_id, cluster, topic, delivery.payload(), delivery.key(), delivery.id().map(str::as_bytes)]
+    {
         put_field(buffer, field);
     }
     buffer.put_i64_le(delivery.partition().into());

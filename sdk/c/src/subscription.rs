@@ -16,7 +16,7 @@ use crate::{
 #[derive(Debug)]
 pub struct Subscription(Arc<zms_sdk::Subscription>);
 
-/// One call of the assignment callback.
+/// One call of the callback for assignments or for start offsets.
 #[derive(Debug)]
 pub struct Assignment(AssignmentCall);
 
@@ -31,7 +31,7 @@ pub unsafe extern "C" fn zms_subscribe(
     workers_token: u64,
     assignments_token: Option<&u64>,
 ) -> *mut Task {
-    let on_assignment = assignments_token.map(|&token| -> StartCall {
+    let start_call = assignments_token.map(|&token| -> StartCall {
         Arc::new(move |call: AssignmentCall| {
             Queue::Results.events().push((token, Ok(assignment_event(call))));
         })
@@ -45,7 +45,7 @@ pub unsafe extern "C" fn zms_subscribe(
             group.text(),
             encoding::settings(settings.bytes()),
             start_worker,
-            on_assignment,
+            start_call,
         )
     };
     start(token, async { Ok(Value::handle(Subscription(Arc::new(subscribing.await?)))) })
@@ -56,8 +56,10 @@ fn assignment_event(call: AssignmentCall) -> Value {
     for text in [call.kind(), call.change.cluster.as_str(), call.change.topic.as_str()] {
         put_field(&mut change, Some(text.as_bytes()));
     }
-    for partition in &call.change.partitions {
+    change.put_i64_le(call.asks_for_offsets().into());
+    for (partition, log_id) in call.change.partitions.iter().zip(&call.change.log_ids) {
         change.put_i64_le((*partition).into());
+        put_field(&mut change, Some(log_id.as_bytes()));
     }
     Value::Assignment(Box::into_raw(Box::new(Assignment(call))).expose_provenance(), change)
 }
@@ -70,6 +72,13 @@ pub extern "C" fn zms_assignment_await_expiry(token: u64, assignment: &Assignmen
         abandoned.await;
         Ok(Value::None)
     })
+}
+
+/// Adds the start offset of a log to the call's result.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_assignment_add_offset(assignment: &mut Assignment, log_id: Slice, offset: i64) {
+    // SAFETY: by contract.
+    assignment.0.add_offset(unsafe { log_id.text() }, offset);
 }
 
 /// Ends the call, and frees it. It has succeeded if `failure` is empty.

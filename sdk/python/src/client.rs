@@ -89,7 +89,7 @@ impl Client {
         }))
     }
 
-    /// Queues a call of `start_worker` for each new worker, and of `start_call` for each assignment change.
+    /// Queues a call of `start_worker` for each new worker, and of `start_call` for each call of a callback.
     fn subscribe(
         &self,
         py: Python<'_>,
@@ -99,7 +99,7 @@ impl Client {
         start_call: Option<Py<PyAny>>,
     ) -> PyResult<Pending> {
         let (client, queue) = self.0.get().or_raise(py)?.clone();
-        let on_assignment = start_call.map(Arc::new).map(|function| -> StartCall {
+        let start_call = start_call.map(Arc::new).map(|function| -> StartCall {
             let queue = Arc::clone(&queue);
             Arc::new(move |call| {
                 queue.push((Arc::clone(&function), Ok(Value::Assignment(Assignment::new(call)))));
@@ -108,7 +108,7 @@ impl Client {
         let function = Arc::new(start_worker);
         let start = move |worker| queue.push((Arc::clone(&function), Ok(Value::Worker(Worker::new(worker)))));
         Ok(Pending::start(async {
-            let subscription = subscribe(client, group, settings, start, on_assignment).await?;
+            let subscription = subscribe(client, group, settings, start, start_call).await?;
             Ok(Value::Subscription(Subscription(ProcessLocal::new(Arc::new(subscription)))))
         }))
     }

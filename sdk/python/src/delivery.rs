@@ -64,6 +64,11 @@ impl Delivery {
     }
 
     #[getter]
+    fn log_id(&self) -> &str {
+        self.0.log_id()
+    }
+
+    #[getter]
     fn offset(&self) -> i64 {
         self.0.offset()
     }

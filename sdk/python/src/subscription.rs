@@ -48,9 +48,11 @@ impl Subscription {
 
 #[pyclass(frozen, module = "zms._native")]
 pub(crate) struct Assignment {
-    /// The kind, cluster, topic and partitions.
+    /// The kind, cluster, topic, partitions and log ids.
     #[pyo3(get)]
-    change: (String, String, String, Vec<i32>),
+    change: (String, String, String, Vec<i32>, Vec<String>),
+    #[pyo3(get)]
+    asks_for_offsets: bool,
     /// `None` once it has ended.
     call: ProcessLocal<Mutex<Option<AssignmentCall>>>,
 }
@@ -63,8 +65,13 @@ impl Assignment {
             change.cluster.to_string(),
             change.topic.to_string(),
             change.partitions.clone(),
+            change.log_ids.clone(),
         );
-        Self { change, call: ProcessLocal::new(Mutex::new(Some(call))) }
+        Self {
+            change,
+            asks_for_offsets: call.asks_for_offsets(),
+            call: ProcessLocal::new(Mutex::new(Some(call))),
+        }
     }
 }
 
@@ -81,9 +88,12 @@ impl Assignment {
     }
 
     /// Ends the call, which has succeeded unless there is a `failure`.
-    fn finish(&self, py: Python<'_>, failure: Option<String>) -> PyResult<()> {
+    fn finish(&self, py: Python<'_>, failure: Option<String>, offsets: Vec<(String, i64)>) -> PyResult<()> {
         let call = self.call.get().or_raise(py)?.lock().take();
-        if let Some(call) = call {
+        if let Some(mut call) = call {
+            for (log_id, offset) in offsets {
+                call.add_offset(log_id, offset);
+            }
             call.finish(failure);
         }
         Ok(())

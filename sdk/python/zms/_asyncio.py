@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Self, Unpack
 
 from zms import _native, _process, _tracing
+from zms._callbacks import Callbacks
 from zms._errors import SendError, ShutdownError
 from zms._exit import prepare_process
 from zms._functions import check_handler, checked_callback
@@ -203,10 +204,7 @@ class AsyncClient:
         check_handler(handler, "the handler", may_be_async=True)
         client = self._handle()
         tasks = Tasks(group, self._callers, self._events)
-        start_call = None
-        if (callback := options.get("on_assignment")) is not None:
-            check_handler(callback, "on_assignment", may_be_async=True)
-            start_call = partial(tasks.start_call, callback)
+        start_call = partial(tasks.start_call, Callbacks(options, may_be_async=True))
         start_worker = partial(tasks.start_worker, handler)
         settings = subscription_settings(options, batch)
         native = await self._events.wait(client.subscribe(group, settings, start_worker, start_call))

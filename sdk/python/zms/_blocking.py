@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Self, TypeVar, Unpack
 
 from zms import _native, _process, _tracing
+from zms._callbacks import Callbacks
 from zms._errors import SendError, ShutdownError
 from zms._exit import prepare_process
 from zms._functions import check_handler, checked_callback
@@ -137,10 +138,7 @@ class Client:
         check_handler(handler, "the handler", may_be_async=False)
         _process.check_threads()
         threads = Threads(group, self._callers)
-        start_call = None
-        if (callback := options.get("on_assignment")) is not None:
-            check_handler(callback, "on_assignment", may_be_async=False)
-            start_call = partial(threads.start_call, callback)
+        start_call = partial(threads.start_call, Callbacks(options, may_be_async=False))
         start_worker = partial(threads.start_worker, handler)
         settings = subscription_settings(options, batch)
         native = wait(self._native.subscribe(group, settings, start_worker, start_call))

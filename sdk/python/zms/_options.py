@@ -3,7 +3,7 @@
 import math
 import os
 import sys
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Literal, TypedDict
@@ -59,10 +59,15 @@ class SubscribeOptions(TypedDict, total=False):
     consume_from: Literal["earliest", "latest"] | datetime
     on_assignment: Callable[[AssignmentChange], object]
     """It is called whenever the member gets or gives up partitions. With asyncio, it may be async."""
+    start_offsets: Callable[[AssignmentChange], Mapping[str, int] | Awaitable[Mapping[str, int]]]
+    """It gets the logs that are about to be read, and returns the stored next offsets by their `log_ids`."""
     timeout: Duration
     """The limit of one handler call. An async handler is then cancelled, and a blocking one is reported."""
     instance_id: str
     tags: Iterable[str]
+
+
+CALLBACKS = ("on_assignment", "start_offsets")
 
 
 def start_connecting(
@@ -98,9 +103,9 @@ def position(to: Position) -> str:
 def subscription_settings(options: SubscribeOptions, batch: int | None) -> list[tuple[str, str]]:
     settings = _settings({"batch": batch})
     for name, value in options.items():
-        if name == "on_assignment":
-            continue
-        if name == "tags" and isinstance(value, Iterable):
+        if name in CALLBACKS:
+            settings += [] if value is None else [("callback", name)]
+        elif name == "tags" and isinstance(value, Iterable):
             tags = [value] if isinstance(value, str) else list(value)
             if not tags:
                 raise ConfigError("tags is empty; leave it out to handle all messages")

@@ -43,6 +43,8 @@ class Delivery(metaclass=ABCMeta):
     timestamp_ms: int | None = None
     attempt: int = 1
     """The number of this handler call for the message. It starts at 1."""
+    log_id: str = field(default="", compare=False)
+    """It names this partition of this copy of the topic. Store offsets under it, for `start_offsets`."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "value", _bytes(self.value, "a message's value"))
@@ -154,6 +156,8 @@ class AssignmentChange:
     """In a migration, a subscription can have the same partition on two clusters."""
     topic: str
     partitions: list[int]
+    log_ids: list[str] = field(default_factory=list, compare=False)
+    """The `Delivery.log_id` of each of the partitions, in the same order."""
 
 
 def _bytes(value: Key, what: str) -> bytes | None:

@@ -9,10 +9,10 @@ from contextvars import Context, copy_context
 from typing import Any
 
 from zms import _native, _tracing
+from zms._callbacks import Callbacks
 from zms._errors import logger, reason_of, to_native
 from zms._functions import NotRun, call_async
 from zms._loop import LoopEvents
-from zms._records import AssignmentChange
 
 Function = Callable[[Any], object]
 Callers = dict[asyncio.Task[Any], str]
@@ -44,14 +44,16 @@ class Tasks:
         # no handler, so it always gets it.
         self._start(asyncio.wait([runner])).add_done_callback(close)
 
-    def start_call(self, callback: Function, assignment: _native.Assignment, _error: None) -> None:
+    def start_call(self, callbacks: Callbacks, assignment: _native.Assignment, _error: None) -> None:
         def finish(ended: asyncio.Task[Any]) -> None:
             error = asyncio.CancelledError() if ended.cancelled() else ended.exception()
             if error is not None:
                 logger.warning("group %s: the assignment callback has failed", self._group, exc_info=error)
-            assignment.finish(None if error is None else reason_of(error))
+                assignment.finish(reason_of(error), [])
+            else:
+                assignment.finish(None, ended.result())
 
-        task = self._start(call_async(callback, AssignmentChange(*assignment.change)))
+        task = self._start(callbacks.call_async(assignment))
         task.add_done_callback(finish)
         assignment.abandoned()._notify(self._events.native, lambda *_: task.cancel())
 

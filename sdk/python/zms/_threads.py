@@ -9,9 +9,9 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 from zms import _native, _process, _tracing
+from zms._callbacks import Callbacks
 from zms._errors import logger, reason_of, to_native
 from zms._functions import NotRun, call
-from zms._records import AssignmentChange
 
 Function = Callable[[Any], object]
 Callers = WeakKeyDictionary[threading.Thread, str]
@@ -31,8 +31,8 @@ class Threads:
         except RuntimeError as error:
             worker.close(reason_of(error))
 
-    def start_call(self, callback: Function, assignment: _native.Assignment, _error: None) -> None:
-        self._start(self._call_back, callback, assignment)
+    def start_call(self, callbacks: Callbacks, assignment: _native.Assignment, _error: None) -> None:
+        self._start(self._call_back, callbacks, assignment)
 
     def _start(self, target: Callable[..., None], *arguments: object) -> None:
         thread = threading.Thread(target=target, args=arguments, name=f"zms-{self._group}", daemon=True)
@@ -61,14 +61,14 @@ class Threads:
             # A delivery keeps its neighbours in memory while the worker waits.
             del work
 
-    def _call_back(self, callback: Function, assignment: _native.Assignment) -> None:
+    def _call_back(self, callbacks: Callbacks, assignment: _native.Assignment) -> None:
         try:
-            self._context.copy().run(call, callback, AssignmentChange(*assignment.change))
+            offsets = self._context.copy().run(callbacks.call, assignment)
         except BaseException as error:
             logger.warning("group %s: the assignment callback has failed", self._group, exc_info=error)
-            assignment.finish(reason_of(error))
+            assignment.finish(reason_of(error), [])
         else:
-            assignment.finish(None)
+            assignment.finish(None, offsets)
 
 
 def _greenlet_steps(worker: _native.Worker) -> Callable[[tuple[str, str, float] | None], object]:
