@@ -7,6 +7,7 @@ mod axum_orders;
 mod backlog;
 mod cli;
 mod documented_acls;
+mod exactly_once;
 mod fence;
 mod history;
 mod java_kafka_interop;
