@@ -87,10 +87,14 @@ impl PendingBinding {
     /// Also completes the retry policy in `options` from the group's entry.
     pub(crate) async fn resolve(self, options: &mut Options) -> Result<GroupBinding, SubscribeError> {
         let is_manual_assign = options.mode.is_manual_assign();
+        let sends_dead_letters = options.retry.uses_dead_letters() && options.dead_letters.is_none();
         let request = BindRequest {
+            topics: options.topics.iter().map(TopicName::new).collect::<Result<_, _>>()?,
+            dead_letter_policy: sends_dead_letters.then(|| options.retry.clone()),
+            properties: options.properties.clone(),
             is_manual_assign,
             needs_retry_topic: options.retry.has_retry_topic && !is_manual_assign,
-            can_read_retries: options.on_assignment.is_none() && !is_manual_assign,
+            can_read_retries: !options.has_callback() && !is_manual_assign,
         };
         let mut binding = (self.0)(request).await?;
         if let Some(registry) = &binding.registry {

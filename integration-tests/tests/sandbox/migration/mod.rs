@@ -11,4 +11,5 @@ mod partitioner;
 mod producers;
 mod rebalances;
 mod standalone;
+mod stored_offsets;
 mod traffic;

@@ -51,7 +51,7 @@ impl FailureTopics {
             needs_dead_letters: options.retry.uses_dead_letters(),
             has_linked_dead_letters: linked_dead_letters.is_some(),
             follows_entry,
-            has_assignment_callback: options.on_assignment.is_some(),
+            has_assignment_callback: options.has_callback(),
         }
     }
 
@@ -133,7 +133,7 @@ impl FailureTopics {
     fn unread_retry_topic(&self, links: &LinkedTopics) -> Option<String> {
         let topic = links.retries.as_ref().filter(|_| links.retries != self.retries)?;
         let remedy = if self.has_assignment_callback {
-            "a member with an assignment callback cannot, because any member may get a retry"
+            "a member with an assignment callback or start offsets cannot, because any member may get a retry"
         } else {
             "restart the service, and run `zmsctl doctor` if that does not help"
         };

@@ -224,6 +224,16 @@ impl CutoverDriver {
         self.secondary.as_ref()?.context.view().assigned.clone()
     }
 
+    /// Returns `true` if a migration must not cut over yet. Its coordinator judges the source by the group's commits,
+    /// but the application may still supply a lower start offset.
+    fn may_return_below_commits(&self, primary: &ClientState) -> bool {
+        let is_before_cutover =
+            || matches!(running_migration(self.machine.route()), Some((_, Awaited::Start(_))));
+        self.client.options.start_offsets.is_some()
+            && is_before_cutover()
+            && !primary.assigned().is_some_and(AssignedPartitions::has_asked_callbacks)
+    }
+
     /// Tells the machine what the clients, the write and the probes have achieved, and runs the probes that it asks for.
     fn report_progress(&mut self, primary: &ClientState) {
         if self.write.take_if(|write| write.try_recv().is_ok()).is_some() {
@@ -231,7 +241,9 @@ impl CutoverDriver {
         }
         let secondary = self.secondary_partitions();
         let clients = [primary.assigned(), secondary.as_deref()];
-        self.machine.handle_progress(clients);
+        if !self.may_return_below_commits(primary) {
+            self.machine.handle_progress(clients);
+        }
         self.drain_lag.poll(&self.client, self.machine.route(), clients);
 
         self.standby.poll(&self.client, self.machine.route());

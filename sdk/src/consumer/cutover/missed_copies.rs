@@ -88,7 +88,7 @@ impl MissedCopies {
                     limits: next_here.map(|next| next.start.to_vec()),
                 }),
                 None if is_due => {
-                    missed.add_gap(stay, unread, "its copy is retired, or the route lacks the cluster")
+                    missed.add_gap(stay, unread, "its copy is retired, or the route lacks the cluster");
                 }
                 _ => {}
             }

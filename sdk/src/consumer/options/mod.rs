@@ -173,6 +173,11 @@ impl Default for Options {
 }
 
 impl Options {
+    /// Returns `true` if the application keeps state or offsets for the partitions that it is assigned.
+    pub(crate) fn has_callback(&self) -> bool {
+        self.on_assignment.is_some() || self.start_offsets.is_some()
+    }
+
     /// Validates the options and returns the initial number of workers.
     pub(crate) fn check(&self) -> Result<NonZeroUsize, String> {
         let Some(workers) = NonZeroUsize::new(self.workers) else {

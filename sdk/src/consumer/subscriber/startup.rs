@@ -39,7 +39,7 @@ pub(super) fn start(
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
 ) -> Result<Subscription, SubscribeError> {
-    if options.on_assignment.is_some() || options.start_offsets.is_some() {
+    if options.has_callback() {
         options.runtime = Some(runtime_of(&binding)?);
     }
     let (group, others) = (binding.group.clone(), std::mem::take(&mut binding.other_topics));
@@ -92,7 +92,7 @@ fn check_start_offsets(binding: &GroupBinding, options: &Options) -> Result<(), 
         Err(
             "needs partition order, because other orders handle a message before earlier ones of its partition",
         )
-    } else if options.retry.has_retry_topic || binding.retries.is_some() {
+    } else if options.retry.has_retry_topic {
         Err("excludes a retry topic, because a retry is handled after later messages of its partition")
     } else if options.mode.is_manual_assign() || binding.route.borrow().broadcast {
         Err(

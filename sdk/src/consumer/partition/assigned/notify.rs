@@ -63,6 +63,11 @@ impl AssignedPartitions {
         self.replace_notifications(Notification::OnDemand, Notification::Due);
     }
 
+    /// Returns `true` if the client has joined, and no partition waits for a callback.
+    pub(crate) fn has_asked_callbacks(&self) -> bool {
+        self.is_joined() && !self.states().values().any(|state| state.notification.pauses())
+    }
+
     pub(crate) fn partitions_where(&self, matches: impl Fn(&PartitionState) -> bool) -> Vec<i32> {
         self.states().iter().filter(|(_, state)| matches(state)).map(|(partition, _)| *partition).collect()
     }
