@@ -6,7 +6,7 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot, watch};
 use zms_sdk::{
     Subscriber,
-    consumer::{AssignmentChange, AssignmentKind},
+    consumer::{AssignmentChange, AssignmentKind, CallbackCall},
 };
 
 /// Starts a call in the other language, without blocking.
@@ -26,6 +26,8 @@ pub struct AssignmentCall {
     awaited: watch::Receiver<()>,
     /// The SDK cannot interrupt a thread, so the next call for the topic and cluster waits for this one.
     _turn: OwnedMutexGuard<()>,
+    /// Keeps a seek from this call off any later log.
+    _running: Option<Arc<CallbackCall>>,
 }
 
 impl AssignmentCall {
@@ -91,6 +93,7 @@ fn callback(
                 reply,
                 awaited,
                 _turn: turn,
+                _running: CallbackCall::current(),
             });
             result.await.unwrap_or_else(|_| Err("it has not run to its end".to_owned()))
         }

@@ -55,3 +55,24 @@ async def test_partitions_wait_until_the_callback_returns_offsets(sandbox):
 def test_key_order_is_refused(client):
     with pytest.raises(zms.ConfigError, match="partition order"):
         client.subscribe("billing", print, ordering="key", start_offsets=lambda _: {})
+
+
+def test_a_callback_that_has_outlived_its_cluster_cannot_seek(sandbox, client):
+    migrated, results, seen = threading.Event(), [], []
+
+    def seek_late(change):
+        if (change.kind, change.cluster) == ("assigned", "a"):
+            migrated.wait()
+            try:
+                results.append(subscription.seek(0, 0))
+            except zms.SubscriptionError as error:
+                results.append(str(error))
+
+    subscription = client.subscribe("billing", seen.append, on_assignment=seek_late)
+    subscription.ready()
+    sandbox.migrate("orders", "b")
+    client.send("orders", b"")
+    eventually(lambda: seen)
+    migrated.set()
+    eventually(lambda: results)
+    assert "ambiguous" in str(results[0])

@@ -70,7 +70,7 @@ pub use self::{
 #[doc(hidden)]
 pub use self::{
     control::health_monitor::Failures,
-    handler::{delivery::Delivery, outcome::Outcome, retry_policy::RetryPolicy},
+    handler::{assignment::CallbackCall, delivery::Delivery, outcome::Outcome, retry_policy::RetryPolicy},
     options::overrides::{check_overrides, check_overrides_on},
     status::{
         counts::Counts,

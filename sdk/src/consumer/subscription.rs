@@ -23,7 +23,7 @@ use super::{
         stop::StopDeadline,
     },
     group_binding::SubscriptionControl,
-    handler::assignment::calling_client,
+    handler::{assignment::calling_client, delivery::Origin},
     partition::pauses::Paused,
     status::{
         error::{Fault, NotReady, ShutdownError},
@@ -248,7 +248,8 @@ impl Subscription {
     /// Fails if the partition is not assigned to this subscription, the offset lookup fails, or the subscription has
     /// ended. The partition's offset is then unchanged. If the group has several topics, it fails with
     /// [`SeekError::SeveralTopics`]: use [`seek_topic`](Self::seek_topic). Any other seek fails with
-    /// [`SeekError::SeveralClusters`] while the subscription reads the partition on two clusters.
+    /// [`SeekError::SeveralClusters`] while the subscription reads the partition on two clusters, or while a
+    /// handler or a callback of its earlier log is still running.
     pub async fn seek(&self, partition: i32, to: SeekTo) -> Result<i64, SeekError> {
         match self.control.own() {
             [only] => Self::seek_in(only, partition, to).await,
@@ -272,7 +273,9 @@ impl Subscription {
         partition: i32,
         to: SeekTo,
     ) -> Result<i64, SeekError> {
-        let (context, cluster) = seek_target(primary, partition)?;
+        let caller =
+            calling_client().filter(|it| it.group == primary.group && it.topic == primary.view().topic);
+        let (context, cluster) = seek_target(primary, caller.as_deref(), partition)?;
         let group = context.group.clone();
         // A secondary client ends while the subscription runs.
         let closed = || {
@@ -283,7 +286,7 @@ impl Subscription {
             }
         };
         let (answer, answered) = tokio::sync::oneshot::channel();
-        let order = SeekRequest { cluster, partition, to, answer };
+        let order = SeekRequest { cluster, is_from_callback: caller.is_some(), partition, to, answer };
         context.seeks.sender.send(order).await.map_err(|_| closed())?;
         context.shared.wakeup.notify();
         answered.await.map_err(|_| closed())?
@@ -293,13 +296,14 @@ impl Subscription {
 /// Returns the poll loop and the cluster that the caller of a seek means.
 fn seek_target(
     primary: &Arc<SubscriptionContext>,
+    caller: Option<&Origin>,
     partition: i32,
 ) -> Result<(Arc<SubscriptionContext>, ClusterName), SeekError> {
-    let (cluster, topic, secondary) = {
+    let (cluster, secondary) = {
         let view = primary.view();
-        (view.cluster.clone(), view.topic.clone(), view.migration.secondary.clone())
+        (view.cluster.clone(), view.migration.secondary.clone())
     };
-    if let Some(caller) = calling_client().filter(|it| it.group == primary.group && it.topic == topic) {
+    if let Some(caller) = caller {
         let secondary = secondary.filter(|it| it.view().cluster == caller.cluster);
         return Ok((secondary.unwrap_or_else(|| Arc::clone(primary)), caller.cluster.clone()));
     }

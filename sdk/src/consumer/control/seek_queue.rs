@@ -50,9 +50,10 @@ pub enum SeekError {
         group: GroupName,
     },
     /// The subscription reads the partition on two clusters, as it does after a migration's switch or a failover.
-    /// The seek can be retried once the migration has ended.
+    /// Or a handler or a callback of an earlier log is still running, and may be the caller. The seek can be retried
+    /// once the migration and that call have ended.
     #[error(
-        "group {group}: partition {partition} is being read on two clusters, so a seek is ambiguous; use \
+        "group {group}: partition {partition} is in use on two clusters or in two logs, so a seek is ambiguous; use \
          start_offsets to start at stored offsets"
     )]
     #[non_exhaustive]
@@ -83,6 +84,8 @@ pub enum SeekError {
 pub(crate) struct SeekRequest {
     /// The poll loop may have gone to another cluster since the call.
     pub(crate) cluster: ClusterName,
+    /// The caller is a callback of that cluster's client. Any other caller may mean another log.
+    pub(crate) is_from_callback: bool,
     pub(crate) partition: i32,
     pub(crate) to: SeekTo,
     pub(crate) answer: oneshot::Sender<Result<i64, SeekError>>,

@@ -18,6 +18,7 @@ use super::{
     error_chain,
     log_id::TopicCopy,
     outcome::{IntoOutcome, Outcome},
+    running_calls::{Call, RunningCalls},
 };
 use crate::util::panic::panic_message;
 
@@ -64,14 +65,39 @@ pub(crate) type CallResult = Result<HashMap<String, i64>, String>;
 
 type Function = dyn FnMut(AssignmentChange) -> BoxFuture<'static, CallResult> + Send;
 
+/// A call of a callback. It counts as running while a reference to it exists.
+#[doc(hidden)]
+#[derive(Debug)]
+pub struct CallbackCall {
+    /// The client whose partitions the callback has been told of.
+    origin: Arc<Origin>,
+    change: AssignmentChange,
+}
+
+impl CallbackCall {
+    /// Returns the call that the current task runs. A binding keeps it until its own thread has returned.
+    pub fn current() -> Option<Arc<Self>> {
+        CALL.try_with(Arc::clone).ok()
+    }
+}
+
+impl Call for CallbackCall {
+    fn is_of_other_log(&self, partition: i32, log_id: &str) -> bool {
+        self.change
+            .partitions
+            .iter()
+            .zip(&self.change.log_ids)
+            .any(|(own, id)| *own == partition && id != log_id)
+    }
+}
+
 tokio::task_local! {
-    /// The client whose partitions the running callback has been told of.
-    static CALLER: Arc<Origin>;
+    static CALL: Arc<CallbackCall>;
 }
 
 /// Returns the client that has called the current task, if that task runs a callback.
 pub(crate) fn calling_client() -> Option<Arc<Origin>> {
-    CALLER.try_with(Arc::clone).ok()
+    CallbackCall::current().map(|call| Arc::clone(&call.origin))
 }
 
 /// The application's callback.
@@ -123,18 +149,20 @@ impl AssignmentCallback {
         &self,
         runtime: &Handle,
         origin: &Arc<Origin>,
+        calls: &RunningCalls,
         change: AssignmentChange,
     ) -> CallbackTask {
         let (sender, result) = bounded(1);
         let Self { function, running } = self.clone();
-        let origin = Arc::clone(origin);
+        let current = Arc::new(CallbackCall { origin: Arc::clone(origin), change: change.clone() });
+        calls.add(&current);
         let task = runtime.spawn(async move {
             let _running = running.lock().await;
             let call = async {
                 let future = function.lock().await(change);
                 future.await
             };
-            let caught = AssertUnwindSafe(CALLER.scope(origin, call)).catch_unwind().await;
+            let caught = AssertUnwindSafe(CALL.scope(current, call)).catch_unwind().await;
             // The poll thread may have stopped waiting.
             let _ = sender
                 .send(caught.unwrap_or_else(|panic| Err(format!("it panicked: {}", panic_message(panic)))));

@@ -12,5 +12,6 @@ pub(crate) mod log_id;
 pub(crate) mod outcome;
 pub(crate) mod permanent;
 pub(crate) mod retry_policy;
+pub(crate) mod running_calls;
 pub(crate) mod stored_retry;
 pub(crate) mod zms_answer;

@@ -149,7 +149,7 @@ impl Connecting {
         );
         assigned.named_copy = TopicCopy::of_route(route);
         assigned.has_stored_offsets = options.start_offsets.is_some();
-        assigned.notifier = AssignmentNotifier::new(options, &assigned.origin, &context.shared.stats);
+        assigned.notifier = AssignmentNotifier::new(options, &assigned.origin, &context.shared);
         let assigned = Arc::new(assigned);
         let offset_store = match &mode {
             Mode::ManualAssign(manual) if manual.positions.is_none() => {

@@ -401,7 +401,7 @@ impl Member {
         if request.cluster != self.assigned.origin.cluster {
             return request.reject(&self.assigned.origin.group);
         }
-        let result = seek::restart_partition(&self.assigned, self.control(), request.partition, request.to);
+        let result = seek::restart_partition(&self.assigned, self.control(), &request);
         if result.is_ok() {
             self.regulate(directive);
             self.commits.not_later_than(Instant::now());

@@ -7,8 +7,8 @@ use tracing::{debug, info};
 use super::REQUEST_TIMEOUT;
 use crate::{
     consumer::{
-        control::seek_queue::{SeekError, SeekTo},
-        handler::delivery::Origin,
+        control::seek_queue::{SeekError, SeekRequest, SeekTo},
+        handler::{delivery::Origin, log_id::TopicCopy},
         partition::{assigned::AssignedPartitions, log_ranges::log_ranges, timer::Timer},
     },
     engine::{ConsumerControl, EngineError, FailureKind, LogRange, Start},
@@ -18,8 +18,7 @@ use crate::{
 pub(super) fn restart_partition(
     assigned: &AssignedPartitions,
     control: &dyn ConsumerControl,
-    partition: i32,
-    to: SeekTo,
+    &SeekRequest { partition, to, is_from_callback, .. }: &SeekRequest,
 ) -> Result<i64, SeekError> {
     let Origin { group, cluster, topic, .. } = &*assigned.origin;
     let not_held = || SeekError::NotHeld { group: group.clone(), partition };
@@ -30,6 +29,11 @@ pub(super) fn restart_partition(
         identify(assigned, control).and_then(|()| resolve(control, partition, to)).map_err(|error| {
             SeekError::NoAnswer { group: group.clone(), partition, reason: error.to_string() }
         })?;
+    let has_rival =
+        |copy: TopicCopy| assigned.shared.calls.any_of_other_log(partition, &copy.log_id(partition));
+    if !is_from_callback && assigned.copy().is_some_and(has_rival) {
+        return Err(SeekError::SeveralClusters { group: group.clone(), partition });
+    }
     if !assigned.restart(partition, offset) {
         return Err(not_held());
     }

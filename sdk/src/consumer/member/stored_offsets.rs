@@ -70,7 +70,12 @@ impl StoredOffsets {
             if Instant::now() >= self.retry_at {
                 let asked = AssignmentChange::new(AssignmentKind::Assigned, &assigned.origin, copy, due);
                 self.call = Some(Call {
-                    task: self.callback.spawn(&self.runtime, &assigned.origin, asked.clone()),
+                    task: self.callback.spawn(
+                        &self.runtime,
+                        &assigned.origin,
+                        &assigned.shared.calls,
+                        asked.clone(),
+                    ),
                     asked,
                     revision,
                 });
@@ -182,7 +187,8 @@ fn check(
     if offset > end {
         *max = Some(end);
         return Err(format!(
-            "is beyond the log's end at {end}; if the log has lost records, lower the stored offset to that end"
+            "is beyond the log's end at {end}; if the log has lost records, lower the stored offset to that end, and do \
+             so before a restart, after which a log that has grown hides the fault"
         ));
     }
     Ok(StartOffset { committed: None, ..StartQuery::running(partition, offset, low..high).decide() })

@@ -33,7 +33,9 @@ use super::{
 };
 use crate::{
     consumer::{
-        handler::{assignment::AssignmentKind, delivery::Origin, log_id::TopicCopy},
+        handler::{
+            assignment::AssignmentKind, delivery::Origin, log_id::TopicCopy, running_calls::RunningCalls,
+        },
         options::{offset_store::OffsetStores, tags::Tags},
         scheduler::Wakeup,
         status::{
@@ -65,6 +67,7 @@ pub(crate) struct SubscriptionShared {
     /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
     pub(crate) history: AssignmentHistory,
+    pub(crate) calls: Arc<RunningCalls>,
     /// Must be notified of everything that the poll loops have to act on.
     pub(crate) wakeup: Arc<Wakeup>,
 }
@@ -83,6 +86,7 @@ impl SubscriptionShared {
             tags,
             began: Instant::now(),
             history: AssignmentHistory::default(),
+            calls: Arc::default(),
             wakeup: Arc::default(),
         }
     }
@@ -446,7 +450,13 @@ impl AssignedPartitions {
     /// Closes epochs, and keeps those with running handlers so that a shutdown waits for them.
     fn close(&self, epochs: impl IntoIterator<Item = Arc<PartitionEpoch>>) {
         let mut orphans = self.orphans.lock();
-        orphans.extend(epochs.into_iter().inspect(|epoch| epoch.close()));
+        for epoch in epochs {
+            epoch.close();
+            if epoch.running() > 0 {
+                self.shared.calls.add(&epoch);
+                orphans.push(epoch);
+            }
+        }
         orphans.retain(|epoch| epoch.running() > 0);
     }
 

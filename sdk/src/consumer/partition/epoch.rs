@@ -21,6 +21,7 @@ use zms_core::{
 };
 
 use crate::{
+    consumer::handler::running_calls::Call,
     consumer::{
         handler::{
             cancellation::Cancellation,
@@ -72,6 +73,12 @@ pub(crate) struct Progress {
     pub(crate) retry_at: Option<Instant>,
     /// The position at which the poll loop wants to be woken.
     awaited: Option<(i64, Waker)>,
+}
+
+impl Call for PartitionEpoch {
+    fn is_of_other_log(&self, partition: i32, log_id: &str) -> bool {
+        self.partition == partition && *self.log_id != *log_id && self.running() > 0
+    }
 }
 
 impl PartitionEpoch {

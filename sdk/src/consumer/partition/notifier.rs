@@ -14,11 +14,13 @@ use tokio::runtime::Handle;
 use tracing::{error, warn};
 use zms_core::backoff::Backoff;
 
+use super::assigned::SubscriptionShared;
 use crate::consumer::{
     handler::{
         assignment::{AssignmentCallback, AssignmentChange, AssignmentKind, CallResult, CallbackTask},
         delivery::Origin,
         log_id::TopicCopy,
+        running_calls::RunningCalls,
     },
     options::Options,
     status::{counts::Stats, health::Cause},
@@ -58,6 +60,7 @@ pub(crate) struct AssignmentNotifier {
     runtime: Handle,
     origin: Arc<Origin>,
     stats: Arc<Stats>,
+    running_calls: Arc<RunningCalls>,
     stuck_after: Duration,
     /// Held while the poll loop waits for the callback.
     calls: Mutex<Calls>,
@@ -77,14 +80,15 @@ struct Calls {
 
 impl AssignmentNotifier {
     /// Returns `None` if the subscription has neither callback.
-    pub(crate) fn new(options: &Options, origin: &Arc<Origin>, stats: &Arc<Stats>) -> Option<Self> {
+    pub(crate) fn new(options: &Options, origin: &Arc<Origin>, shared: &SubscriptionShared) -> Option<Self> {
         // Start offsets are due at the same times as `Assigned`.
         let idle = || options.start_offsets.as_ref().map(|_| AssignmentCallback::new(|_| async {}));
         Some(Self {
             callback: options.on_assignment.clone().or_else(idle)?.for_client(),
             runtime: options.runtime.clone()?,
             origin: Arc::clone(origin),
-            stats: Arc::clone(stats),
+            stats: Arc::clone(&shared.stats),
+            running_calls: Arc::clone(&shared.calls),
             stuck_after: options.stuck_after,
             calls: Mutex::default(),
             problem: Mutex::default(),
@@ -167,6 +171,7 @@ impl AssignmentNotifier {
         self.callback.spawn(
             &self.runtime,
             &self.origin,
+            &self.running_calls,
             AssignmentChange::new(kind, &self.origin, copy, partitions),
         )
     }
