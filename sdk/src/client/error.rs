@@ -17,17 +17,36 @@ pub enum ConnectError {
     NoRegistry,
     /// The configuration file or the environment has invalid settings.
     #[error("{0}")]
-    Config(#[from] ConfigError),
+    Config(ConfigError),
     /// The registry is unavailable and there is no snapshot on disk. Check the address and that `ZooKeeper` is running. A
     /// retry may succeed.
     #[error("cannot connect to the registry: {0}")]
-    Registry(#[from] RegistryError),
+    Registry(RegistryError),
     /// The producer settings are inconsistent.
     #[error("producer settings: {0}")]
-    Producer(#[from] ProducerConfigError),
+    Producer(ProducerConfigError),
 }
 
 crate::util::error::debug_as_display!(ConnectError);
+
+// `#[from]` would also make each cause the `source`, and a report of the whole chain would then print it twice.
+impl From<ConfigError> for ConnectError {
+    fn from(cause: ConfigError) -> Self {
+        Self::Config(cause)
+    }
+}
+
+impl From<RegistryError> for ConnectError {
+    fn from(cause: RegistryError) -> Self {
+        Self::Registry(cause)
+    }
+}
+
+impl From<ProducerConfigError> for ConnectError {
+    fn from(cause: ProducerConfigError) -> Self {
+        Self::Producer(cause)
+    }
+}
 
 /// [`Zms::close`](super::Zms::close) has ended with undelivered messages or running handlers.
 #[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -52,6 +71,15 @@ crate::util::error::debug_as_display!(CloseError);
 mod tests {
     use super::*;
     use crate::{consumer::SubscribeError, routing::ResolveError};
+
+    #[test]
+    fn a_report_of_the_whole_chain_prints_a_cause_once() {
+        let unresolved =
+            crate::SendError::unresolved("orders", ResolveError::Closed, crate::Message::default());
+        for error in [anyhow::Error::new(ConnectError::from(RegistryError::Closed)), unresolved.into()] {
+            assert_eq!(format!("{error:#}").matches("handle is closed").count(), 1, "{error:#}");
+        }
+    }
 
     #[test]
     fn an_error_returned_from_main_names_the_fix() {

@@ -92,7 +92,10 @@ impl Message {
     ///
     /// Takes an owned or `'static` value without copying it. For a borrowed one, use [`key_copied`](Self::key_copied).
     #[must_use]
-    pub fn key(mut self, key: impl Into<Bytes>) -> Self {
+    pub fn key<K>(mut self, key: K) -> Self
+    where
+        K: Into<Bytes>, // Use `key_copied` for a borrowed key.
+    {
         self.key = Some(key.into());
         self
     }

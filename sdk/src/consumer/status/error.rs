@@ -47,7 +47,7 @@ pub enum SubscribeError {
         /// The group.
         group: GroupName,
         /// The underlying error.
-        source: io::Error,
+        r#source: io::Error,
     },
 }
 

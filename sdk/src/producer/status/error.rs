@@ -23,7 +23,8 @@ pub enum SendError {
         /// The topic.
         topic: String,
         /// The cause.
-        source: ResolveError,
+        // With `r#`, it is not also the error's `source`, which a report of the whole chain would print again.
+        r#source: ResolveError,
         /// The message, which was not sent.
         message: Returned,
     },
@@ -140,7 +141,7 @@ pub enum SendError {
         /// The topic's cluster, if known.
         cluster: Option<ClusterName>,
         /// The serializer's error.
-        source: io::Error,
+        r#source: io::Error,
         /// The message as it was given, without a payload.
         message: Returned,
     },
