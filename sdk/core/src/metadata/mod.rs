@@ -31,6 +31,8 @@ pub mod settings;
 mod tests;
 mod topic;
 mod unknown_fields;
+#[doc(hidden)]
+pub mod unregistered;
 mod warning;
 
 pub use cluster::{BrokerKind, ClusterMeta};

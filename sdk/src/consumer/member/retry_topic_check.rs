@@ -10,7 +10,7 @@ use crossbeam_channel::TryRecvError;
 use tracing::{debug, warn};
 use zms_core::{
     consumer::retry_topic::{SettingFault, setting_faults},
-    metadata::name::GroupName,
+    metadata::{ClusterSpec, name::GroupName, unregistered},
 };
 
 use super::start_offset_lookup::LookupClientFactory;
@@ -65,7 +65,7 @@ impl RetryTopicCheck {
             return;
         };
         match query.try_recv() {
-            Ok(Ok(description)) => self.report(group, store, description),
+            Ok(Ok(description)) => self.report(group, &clients.spec.cluster, store, description),
             // The reader itself reports a cluster or a topic that it cannot reach.
             Ok(Err(error)) => debug!(%group, error, "cannot describe the retry topic"),
             Err(TryRecvError::Empty) => {}
@@ -73,7 +73,13 @@ impl RetryTopicCheck {
         }
     }
 
-    fn report(&mut self, group: &GroupName, store: &RetryStore, (partitions, settings): Description) {
+    fn report(
+        &mut self,
+        group: &GroupName,
+        cluster: &ClusterSpec,
+        store: &RetryStore,
+        (partitions, settings): Description,
+    ) {
         let topic = &store.topic;
         if let Err(error) = &settings
             && !std::mem::replace(&mut self.has_reported_unknown, true)
@@ -81,8 +87,14 @@ impl RetryTopicCheck {
             warn!(%group, error, "cannot check whether the settings of {topic} keep every retry; grant this \
                                   service DescribeConfigs on that topic, or run `zmsctl doctor`");
         }
-        let describe =
-            |fault: SettingFault| format!("the retry topic {topic} {fault}; run `{}`", fault.remedy(topic));
+        let describe = |fault: SettingFault| {
+            let remedy = if unregistered::is_cluster(&cluster.name) {
+                fault.remedy_without_registry(&cluster.bootstrap, topic)
+            } else {
+                fault.remedy(topic)
+            };
+            format!("the retry topic {topic} {fault}; run `{remedy}`")
+        };
         let faults: Vec<_> =
             setting_faults(partitions, &settings.unwrap_or_default()).into_iter().map(describe).collect();
         if store.set_setting_faults(&faults) {

@@ -6,6 +6,7 @@ use std::{
 };
 
 use rdkafka::client::DefaultClientContext;
+use zms_core::{consumer::retry_topic, metadata::unregistered};
 
 use crate::{
     engine::{
@@ -46,7 +47,12 @@ fn check_cluster(
     let info = topic_info(consumer.client(), topic.as_str(), remaining(deadline))?;
     check_identity(consumer, spec, remaining(deadline))?;
     if info.is_none() {
-        let reason = format!("topic {topic} does not exist at {}", cluster.bootstrap);
+        let mut reason = format!("topic {topic} does not exist at {}", cluster.bootstrap);
+        if unregistered::is_cluster(&cluster.name) {
+            let partitions = retry_topic::partitions_needed(topic);
+            let command = unregistered::creation_command(Some(&cluster.bootstrap), topic, partitions);
+            reason = format!("{reason}; create it with `{command}`");
+        }
         return Err(failure(FailureKind::UnknownTopic, reason));
     }
     if spec.membership == Membership::Group {

@@ -3,7 +3,11 @@
 use std::{fmt, io, time::Duration};
 
 use zms_core::{
-    metadata::name::{ClusterName, TopicName},
+    consumer::retry_topic,
+    metadata::{
+        name::{ClusterName, TopicName},
+        unregistered,
+    },
     producer::pool::Cause as FullCause,
 };
 
@@ -313,10 +317,12 @@ impl fmt::Display for Remedy<'_> {
         if let Some(partition) = partition {
             write!(f, "; if the topic exists, it has no partition {partition}")?;
         }
-        write!(
-            f,
-            "; if the topic does not exist, create it with `zmsctl topic create {topic} --cluster {cluster} --partitions <number>`"
-        )
+        let command = if unregistered::is_cluster(cluster) {
+            unregistered::creation_command(None, topic, retry_topic::partitions_needed(topic))
+        } else {
+            format!("zmsctl topic create {topic} --cluster {cluster} --partitions <number>")
+        };
+        write!(f, "; if the topic does not exist, create it with `{command}`")
     }
 }
 

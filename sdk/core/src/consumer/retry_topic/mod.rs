@@ -49,6 +49,12 @@ pub fn group_of(name: &str) -> Option<GroupName> {
     GroupName::new(name.strip_prefix(PREFIX)?).ok()
 }
 
+/// Returns the number of partitions that `topic` needs, if it has the name of a retry topic.
+#[doc(hidden)]
+pub fn partitions_needed(topic: &TopicName) -> Option<usize> {
+    topic.as_str().starts_with(PREFIX).then_some(PARTITIONS)
+}
+
 /// Describes a topic to which a group sends its failed messages.
 pub fn describe(topic: &TopicName) -> String {
     let kind = if topic.as_str().starts_with(PREFIX) { "retry" } else { "dead-letter" };

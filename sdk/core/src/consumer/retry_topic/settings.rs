@@ -31,13 +31,29 @@ impl SettingFault {
 
     /// Returns the command that corrects the setting.
     pub fn remedy(self, topic: &TopicName) -> String {
-        let config = match self {
-            Self::Compacted => "cleanup.policy=delete",
-            Self::ShortRetention(_) => "retention.ms=604800000",
-            Self::LimitedSize(_) => "retention.bytes=-1",
-            Self::FewPartitions(_) => return format!("zmsctl topic grow {topic} --partitions {PARTITIONS}"),
-        };
-        format!("zmsctl topic alter {topic} --config {config}")
+        match self.correction() {
+            Some(config) => format!("zmsctl topic alter {topic} --config {config}"),
+            None => format!("zmsctl topic grow {topic} --partitions {PARTITIONS}"),
+        }
+    }
+
+    /// Like [`remedy`](Self::remedy), with Kafka's own tools.
+    pub fn remedy_without_registry(self, bootstrap: &str, topic: &TopicName) -> String {
+        let arguments = format!("--bootstrap-server {bootstrap} --alter --topic {topic}");
+        match self.correction() {
+            Some(config) => format!("kafka-configs.sh {arguments} --add-config {config}"),
+            None => format!("kafka-topics.sh {arguments} --partitions {PARTITIONS}"),
+        }
+    }
+
+    /// Returns `None` if the topic needs more partitions instead of a setting.
+    fn correction(self) -> Option<&'static str> {
+        match self {
+            Self::Compacted => Some("cleanup.policy=delete"),
+            Self::ShortRetention(_) => Some("retention.ms=604800000"),
+            Self::LimitedSize(_) => Some("retention.bytes=-1"),
+            Self::FewPartitions(_) => None,
+        }
     }
 }
 
