@@ -2,6 +2,7 @@
 //!
 //! [`ZooKeeper`] is the production implementation.
 
+mod direct;
 mod listeners;
 mod memory;
 mod path;
@@ -11,6 +12,7 @@ mod rights;
 pub(crate) mod write;
 mod zookeeper;
 
+pub(crate) use direct::DirectRegistry;
 // Documented in `testing`.
 #[doc(hidden)]
 pub use memory::{Fault, MemoryRegistry};
