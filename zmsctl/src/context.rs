@@ -234,7 +234,8 @@ impl Context {
 
     fn builder(&self) -> Result<ZmsBuilder, CommandError> {
         match &self.source {
-            RegistrySource::ZooKeeper(args) => Ok(Zms::builder().zookeeper_with(options(args)?)),
+            // The shell may have ZMS_KAFKA for a service that has not joined the registry yet.
+            RegistrySource::ZooKeeper(args) => Ok(Zms::builder().kafka("").zookeeper_with(options(args)?)),
             #[cfg(test)]
             RegistrySource::Memory(registry) => Ok(Zms::builder().registry(registry.connect().shared())),
         }

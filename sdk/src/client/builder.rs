@@ -3,7 +3,10 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use zms_core::{metadata::BrokerKind, stats::statistics::Reporter};
+use zms_core::{
+    metadata::{BrokerKind, path},
+    stats::statistics::Reporter,
+};
 
 use super::{
     error::ConnectError,
@@ -13,11 +16,11 @@ use super::{
     subscriptions::{Subscriptions, client_sampler},
 };
 use crate::{
-    config::{ConfigError, secret_policy::SecretPolicy},
+    config::{ConfigError, address::is_broker_list, secret_policy::SecretPolicy},
     consumer::Configured,
     engine::{Engine, Engines},
     producer::{ProducerOptions, Producers},
-    registry::{ZooKeeper, ZooKeeperOptions, port::SharedRegistry},
+    registry::{DirectRegistry, ZooKeeper, ZooKeeperOptions, port::SharedRegistry},
     routing::{Router, RoutingConfig},
     telemetry::{
         metrics::publish,
@@ -51,7 +54,9 @@ pub(super) const STATISTICS_INTERVAL: Duration = Duration::from_secs(10);
 pub struct ZmsBuilder {
     /// Its connect string is empty until one is set.
     pub(super) zookeeper: ZooKeeperOptions,
-    /// Overrides `zookeeper`.
+    /// The bootstrap servers of a handle without a registry. Empty until they are set.
+    kafka: String,
+    /// Overrides `zookeeper` and `kafka`.
     registry: Option<SharedRegistry>,
     instance: Option<String>,
     /// `None` for Rust.
@@ -84,6 +89,7 @@ impl ZmsBuilder {
     pub(super) fn bare() -> Self {
         Self {
             zookeeper: ZooKeeperOptions::new(""),
+            kafka: String::new(),
             registry: None,
             instance: None,
             language: None,
@@ -105,7 +111,7 @@ impl ZmsBuilder {
 
     /// Sets the `ZooKeeper` connect string, such as `zk1:2181,zk2:2181/prod`. Default: `ZMS_ZK`.
     ///
-    /// Required unless [`registry`](Self::registry) is set.
+    /// Required unless [`kafka`](Self::kafka) or [`registry`](Self::registry) is set.
     #[must_use]
     pub fn zookeeper(mut self, connect: impl Into<String>) -> Self {
         self.zookeeper = self.zookeeper.at(connect);
@@ -118,6 +124,20 @@ impl ZmsBuilder {
     #[must_use]
     pub fn zookeeper_with(mut self, options: ZooKeeperOptions) -> Self {
         self.zookeeper = options;
+        self.registry = None;
+        self
+    }
+
+    /// Sets the bootstrap servers of one Kafka cluster, such as `kafka1:9092,kafka2:9092`, in place of `ZooKeeper`.
+    /// An empty text removes them. Default: `ZMS_KAFKA`.
+    ///
+    /// Every topic is then on that cluster, which is called `unregistered`, and a subscription must name its
+    /// [topics](crate::Subscriber::topics). Credentials go into the properties of the producer and of the
+    /// subscriptions. Such a service cannot follow a migration. To let it, import the cluster into a registry, and
+    /// replace this setting with [`zookeeper`](Self::zookeeper). Setting both is an error.
+    #[must_use]
+    pub fn kafka(mut self, bootstrap: impl Into<String>) -> Self {
+        self.kafka = bootstrap.into();
         self.registry = None;
         self
     }
@@ -272,7 +292,8 @@ impl ZmsBuilder {
         self
     }
 
-    /// Connects to the registry and returns the handle.
+    /// Connects to the registry and returns the handle. With only a [Kafka address](Self::kafka), it waits for
+    /// nothing.
     ///
     /// Waits for `ZooKeeper` up to its `connect_timeout`. If there is a snapshot on disk, it waits only for
     /// [`offline_grace`](Self::offline_grace), then logs a warning and starts from the snapshot. The handle follows the
@@ -293,6 +314,14 @@ impl ZmsBuilder {
         }
         self.secrets.validate().map_err(|reason| ConfigError::in_code("secrets", reason))?;
         self.engines.secrets = self.secrets.clone();
+        let mut direct = None;
+        if self.registry.is_none() && !self.kafka.is_empty() {
+            self.check_kafka()?;
+            let registry = Arc::new(DirectRegistry::open(&self.kafka).await?);
+            // The topics for statistics would seem to be registered, like any other.
+            (self.registry, self.statistics) = (Some(Arc::clone(&registry) as SharedRegistry), None);
+            direct = Some(registry);
+        }
         let has_registry = self.registry.is_some();
         let connect = if has_registry { "given" } else { self.zookeeper.connect_string() };
         if connect.is_empty() {
@@ -327,6 +356,9 @@ impl ZmsBuilder {
             Some(registry) => registry,
             None => open(self.zookeeper, &mut routing).await?,
         };
+        if !has_registry {
+            tokio::spawn(warn_if_empty(Arc::clone(&registry), routing.registry.clone()));
+        }
         let engine: Arc<dyn Engine> = Arc::new(self.engines.using(&registry));
         let producers = Producers::start(Arc::clone(&engine), producer);
         let router = Router::start(Arc::clone(&registry), routing);
@@ -348,6 +380,7 @@ impl ZmsBuilder {
                 router,
                 engine,
                 registry,
+                direct,
                 instance,
                 resolver,
                 subscriptions,
@@ -356,6 +389,20 @@ impl ZmsBuilder {
         };
         tokio::spawn(publish(self.metrics, metrics_sampler(&zms.inner)));
         Ok(zms)
+    }
+
+    /// Checks the Kafka address, if there is one.
+    pub(super) fn check_kafka(&self) -> Result<(), ConfigError> {
+        let reason = if self.kafka.is_empty() {
+            return Ok(());
+        } else if !self.zookeeper.connect_string().is_empty() {
+            "both ZooKeeper's address (ZMS_ZK) and Kafka's (ZMS_KAFKA) are set; remove Kafka's to use the registry"
+        } else if !is_broker_list(&self.kafka) {
+            "the address must be host:port, or several separated by commas"
+        } else {
+            return Ok(());
+        };
+        Err(ConfigError::unfit("the settings", "kafka", reason.to_owned()))
     }
 }
 
@@ -384,6 +431,16 @@ async fn open(
     tracing::warn!(reason, "the registry is unreachable; starting from the snapshot on disk");
     routing.unreachable_since = Some(started);
     Ok(Arc::new(ZooKeeper::start(options)?))
+}
+
+/// A wrong chroot looks like a registry in which no name is registered yet.
+async fn warn_if_empty(registry: SharedRegistry, address: String) {
+    if registry.children(path::CLUSTERS).await.is_ok_and(|names| names.is_none_or(|names| names.is_empty())) {
+        tracing::warn!(
+            address,
+            "the registry has no clusters, so no topic resolves; check its address and its chroot"
+        );
+    }
 }
 
 fn program_name() -> Option<String> {

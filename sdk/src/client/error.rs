@@ -12,7 +12,8 @@ use crate::{config::ConfigError, producer::ProducerConfigError, registry::port::
 pub enum ConnectError {
     /// No registry is configured.
     #[error(
-        "no registry is configured: set ZMS_ZK, `connect` in the file's [zookeeper] section, or `zookeeper(\"host:2181\")` on the builder"
+        "no registry is configured: set ZMS_ZK, `connect` in the file's [zookeeper] section, or `zookeeper(\"host:2181\")` \
+         on the builder; to use one Kafka cluster without a registry, set ZMS_KAFKA or `kafka` instead"
     )]
     NoRegistry,
     /// The configuration file or the environment has invalid settings.

@@ -2,36 +2,22 @@
 
 use std::{fmt, panic::resume_unwind, path::PathBuf, sync::Arc, time::Duration};
 
-use futures_util::future::try_join_all;
 use tokio::time::Instant;
-use tracing::warn;
-use zms_core::{
-    consumer::retry_topic,
-    metadata::name::{GroupName, TopicName},
-    migration::{
-        CHECK_PROTO,
-        registration::{RegistrationData, Role},
-    },
-};
 
 use super::{
     builder::ZmsBuilder,
-    dead_letters::DeadLetterSender,
     error::{CloseError, ConnectError},
     failure_routes::FailureRoutes,
     health::{SilentCluster, StaleTopic, UnusableTopic, ZmsHealth},
     status::Status,
-    subscriptions::{SubscriptionGuard, Subscriptions},
+    subscriptions::Subscriptions,
 };
 use crate::{
-    consumer::{
-        BindRequest, Configured, FailureTopics, GroupBinding, GroupClaim, PendingBinding, RegistrationHandle,
-        RegistryProbe, SubscribeError, Subscriber, SubscriptionControl,
-    },
+    consumer::{Configured, PendingBinding, Subscriber},
     engine::Engine,
     producer::{ProducerConfigError, Producers, Resolver},
-    registry::port::SharedRegistry,
-    routing::{GroupLease, ResolveError, Router, TopicShare},
+    registry::{DirectRegistry, port::SharedRegistry},
+    routing::Router,
     telemetry::statistics::Statistics,
     util::{runtime::background, timeout::bounded},
 };
@@ -53,6 +39,8 @@ pub struct Zms {
 
 pub(super) struct Inner {
     pub(super) registry: SharedRegistry,
+    /// The same registry, if the handle has only a Kafka address.
+    pub(super) direct: Option<Arc<DirectRegistry>>,
     pub(super) engine: Arc<dyn Engine>,
     pub(super) router: Arc<Router>,
     pub(super) producers: Arc<Producers>,
@@ -63,20 +51,6 @@ pub(super) struct Inner {
     pub(super) statistics: Statistics,
     /// The configured defaults of subscriptions.
     pub(super) consumers: Configured,
-}
-
-/// Keeps a subscription registered, in the handle and in the registry, until it has left its group.
-struct Registration {
-    /// Shared by the subscription's topics.
-    guard: Arc<SubscriptionGuard>,
-    /// Deregisters when dropped.
-    _lease: GroupLease,
-}
-
-impl GroupClaim for Registration {
-    fn started(&self, control: SubscriptionControl) {
-        self.guard.started(control);
-    }
 }
 
 impl Zms {
@@ -104,6 +78,7 @@ impl Zms {
     }
 
     /// Returns a builder for a subscription of a consumer group. The registry maps the group to its topics and cluster.
+    /// A handle with only a [Kafka address](ZmsBuilder::kafka) needs [`Subscriber::topics`].
     ///
     /// [`Subscriber::handle`], [`Subscriber::handle_batch`] or their blocking forms start the subscription and report any
     /// error. A handle runs one subscription per group at a time; add workers for more concurrency.
@@ -130,7 +105,7 @@ impl Zms {
     pub fn standalone(&self, topic: &str) -> Subscriber {
         let (zms, topic) = (self.clone(), topic.to_owned());
         let client_id = self.inner.instance.clone();
-        let pending = PendingBinding::new(async move |_| zms.bind_standalone(&topic).await);
+        let pending = PendingBinding::new(async move |request| zms.bind_standalone(&topic, request).await);
         Subscriber::configured(pending, &self.inner.consumers, None).client_id(client_id).standalone()
     }
 
@@ -215,115 +190,6 @@ impl Zms {
         // A separate task completes the shutdown even if the caller is a handler that the shutdown cancels.
         let closing = background().spawn(Arc::clone(&self.inner).close(timeout));
         closing.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
-    }
-
-    async fn bind(&self, group: &str, request: BindRequest) -> Result<GroupBinding, SubscribeError> {
-        let mut binding = self.bind_group(group, request.is_manual_assign).await?;
-        let linked = binding.registry.as_ref().and_then(|registry| registry.links.current().retries);
-        let reads_linked = linked.is_some() && request.can_read_retries && !binding.route.borrow().broadcast;
-        if request.needs_retry_topic || reads_linked {
-            match self.bind_retries(&binding.group, linked).await {
-                Ok(reader) => binding.retries = Some(Box::new(reader)),
-                Err(error) if request.needs_retry_topic => return Err(error),
-                // The service has not asked for this topic, so it must be able to start. The health says so.
-                Err(error) => warn!(group, %error, "cannot read the group's retry topic"),
-            }
-        }
-        Ok(binding)
-    }
-
-    async fn bind_retries(
-        &self,
-        group: &GroupName,
-        linked: Option<TopicName>,
-    ) -> Result<GroupBinding, SubscribeError> {
-        let topic = linked.map_or_else(|| retry_topic::names_for(group).map(|(topic, _)| topic), Ok)?;
-        let reason = match self.bind_group(topic.as_str(), false).await {
-            Ok(binding) if binding.other_topics.is_empty() && binding.route.borrow().topic == topic => {
-                if !binding.route.borrow().broadcast {
-                    return Ok(binding);
-                }
-                format!("group {topic} reads the retry topic, and must not broadcast")
-            }
-            Ok(_) => format!("group {topic} must read the retry topic {topic}, and no other"),
-            Err(SubscribeError::Unresolved(ResolveError::UnknownGroup { .. })) => {
-                format!(
-                    "the retry topic is not set up; run `zmsctl group set {group} --retries --dead-letters`"
-                )
-            }
-            Err(error) => return Err(error),
-        };
-        Err(SubscribeError::Option { group: group.clone(), reason })
-    }
-
-    async fn bind_group(&self, group: &str, broadcast: bool) -> Result<GroupBinding, SubscribeError> {
-        let group = GroupName::new(group)?;
-        let guard = Arc::new(self.inner.subscriptions.reserve(Some(&group))?);
-        let registration =
-            RegistrationData { proto: CHECK_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
-        let lease = self.inner.router.member(&group, registration.clone()).await?;
-        let all = lease.topics();
-        let mut leases = if all.len() > 1 {
-            let shares = all.iter().map(|topic| TopicShare { topic: topic.clone(), all: all.clone() });
-            let leases =
-                shares.map(|share| self.inner.router.member_for(&group, share, registration.clone()));
-            // The first lease has only served to find the topics.
-            try_join_all(leases).await?
-        } else {
-            vec![lease]
-        };
-        let bind = |lease| self.member_binding(group.clone(), Arc::clone(&guard), lease, broadcast);
-        let first = bind(leases.remove(0));
-        Ok(GroupBinding { other_topics: leases.into_iter().map(bind).collect(), ..first })
-    }
-
-    fn member_binding(
-        &self,
-        group: GroupName,
-        guard: Arc<SubscriptionGuard>,
-        lease: GroupLease,
-        broadcast: bool,
-    ) -> GroupBinding {
-        let peers = Some(lease.peers());
-        let registration =
-            Some(RegistrationHandle { writer: Arc::clone(&lease.writer), runtime: background(), broadcast });
-        GroupBinding { registration, peers, ..self.binding(group, guard, lease) }
-    }
-
-    /// Migrations do not wait for a standalone reader, so it does not register.
-    async fn bind_standalone(&self, topic: &str) -> Result<GroupBinding, SubscribeError> {
-        let topic = TopicName::new(topic)?;
-        let group = GroupName::new(topic.as_str())?;
-        let guard = self.inner.subscriptions.reserve(None)?;
-        let lease = self.inner.router.reader(&topic, &group).await?;
-        Ok(self.binding(group, Arc::new(guard), lease))
-    }
-
-    fn binding(&self, group: GroupName, guard: Arc<SubscriptionGuard>, lease: GroupLease) -> GroupBinding {
-        let router = Arc::downgrade(&self.inner.router);
-        let failure_routes = Arc::downgrade(&self.inner.failure_routes);
-        let registry = RegistryProbe {
-            keep_route: Arc::new(move |topic| {
-                let alive = failure_routes.upgrade();
-                Box::pin(async move { alive?.keep(topic).await })
-            }),
-            links: lease.links(),
-            away_since: Arc::new(move || router.upgrade()?.away_since()),
-            stale_reason: Arc::new(lease.stale_probe()),
-        };
-        GroupBinding {
-            group,
-            engine: Arc::clone(&self.inner.engine),
-            route: lease.routes.clone(),
-            registration: None,
-            dead_letters: Some(Arc::new(DeadLetterSender(Arc::clone(&self.inner.resolver)))),
-            registry: Some(registry),
-            peers: None,
-            claim: Box::new(Registration { guard, _lease: lease }),
-            other_topics: Vec::new(),
-            retries: None,
-            failure_topics: FailureTopics::default(),
-        }
     }
 }
 

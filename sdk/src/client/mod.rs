@@ -1,5 +1,6 @@
 //! The [`Zms`] handle, which connects the registry, the router, the producers and the subscriptions.
 
+mod binding;
 mod builder;
 mod config_keys;
 mod dead_letters;
@@ -8,6 +9,7 @@ mod failure_routes;
 
 mod handle;
 mod health;
+mod needed_topics;
 #[cfg(feature = "signal")]
 mod run;
 mod send;

@@ -25,6 +25,11 @@ pub(crate) fn is_broker(text: &str) -> bool {
         .is_some_and(|(host, port)| is_host(host) && port.parse::<u16>().is_ok_and(|port| port > 0))
 }
 
+/// Returns whether the text is a list of bootstrap servers, separated by commas.
+pub(crate) fn is_broker_list(text: &str) -> bool {
+    text.split(',').all(|server| is_broker(server.trim()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

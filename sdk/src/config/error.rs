@@ -123,12 +123,12 @@ fn shorten(text: &mut String, max_bytes: usize) {
 impl ConfigError {
     /// Returns the error for a section's settings that the builder has been given.
     pub(crate) fn in_code(section: &str, reason: String) -> Self {
+        Self::unfit("the builder", section, reason)
+    }
+
+    pub(crate) fn unfit(place: &str, section: &str, reason: String) -> Self {
         Self {
-            faults: vec![ConfigFault::Unfit {
-                place: "the builder".to_owned(),
-                section: section.to_owned(),
-                reason,
-            }],
+            faults: vec![ConfigFault::Unfit { place: place.to_owned(), section: section.to_owned(), reason }],
         }
     }
 }

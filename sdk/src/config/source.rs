@@ -14,6 +14,8 @@ use super::{
 const MAX_FILE_BYTES: u64 = 1 << 20;
 /// The line number of a setting that comes from code.
 const IN_CODE: usize = 0;
+/// The short name of `zookeeper` in variables, and the sections that a user may expect to have variables.
+const OTHER_VARIABLE_SECTIONS: [&str; 2] = ["zk", "group"];
 
 /// The settings from a file and the environment. Each component consumes its sections, and what remains is unknown.
 pub(crate) struct ConfigSource<'a> {
@@ -164,14 +166,24 @@ impl<'a> ConfigSource<'a> {
         self.faults.push(ConfigFault::Unfit { place, section: section.join("."), reason });
     }
 
-    /// Returns each unknown variable in `names` that resembles a known one, paired with that one. Other unknown
-    /// variables may belong to other programs.
-    pub(crate) fn misspelled(&self, names: impl Iterator<Item = String>) -> Vec<(String, &str)> {
+    /// Returns each unknown variable in `names` that is in a known section or resembles a known variable, with the
+    /// one that it resembles. Other unknown variables may belong to other programs.
+    pub(crate) fn unknown_variables(
+        &self,
+        names: impl Iterator<Item = String>,
+    ) -> Vec<(String, Option<&str>)> {
+        let sections = self.known.iter().map(|(section, _)| section.as_str()).chain(OTHER_VARIABLE_SECTIONS);
+        let prefixes: Vec<_> = sections.map(|section| format!("ZMS_{}_", section.to_uppercase())).collect();
         let unknown = names.filter(|name| name.starts_with("ZMS_") && !self.variables.contains(name));
         unknown
             .filter_map(|name| {
-                let near = nearest(self.variables.iter().map(String::as_str), &name)?;
-                Some((name, near))
+                // A name with a further word, such as ZMS_KAFKA_A, is no misspelling.
+                let is_stem =
+                    |known: &&str| name.strip_prefix(*known).is_some_and(|rest| rest.starts_with('_'));
+                let near =
+                    nearest(self.variables.iter().map(String::as_str).filter(|it| !is_stem(it)), &name);
+                let is_in_section = prefixes.iter().any(|prefix| name.starts_with(prefix));
+                (near.is_some() || is_in_section).then_some((name, near))
             })
             .collect()
     }

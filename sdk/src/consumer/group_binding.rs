@@ -1,13 +1,18 @@
 //! Connects a subscription to its `Zms` handle: the resolved group going in, and a control handle coming out.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use tokio::sync::watch;
-use zms_core::{metadata::name::GroupName, routing::route::GroupRoute, stats::statistics::Totals};
+use zms_core::{
+    metadata::name::{GroupName, TopicName},
+    routing::route::GroupRoute,
+    stats::statistics::Totals,
+};
 
 use super::{
     control::{
@@ -18,7 +23,7 @@ use super::{
         stop::StopDeadline,
     },
     cutover::RegistrationHandle,
-    handler::dead_letter::DeadLetterSink,
+    handler::{dead_letter::DeadLetterSink, retry_policy::RetryPolicy},
     options::Options,
     status::{
         error::{Fault, ShutdownError, SubscribeError},
@@ -26,7 +31,11 @@ use super::{
         inspection::Inspection,
     },
 };
-use crate::{engine::Engine, registry::port::BoxFuture, routing::PeerReader};
+use crate::{
+    engine::{Engine, client_id},
+    registry::port::BoxFuture,
+    routing::PeerReader,
+};
 
 /// The resolved group and the services that a subscription starts with.
 pub(crate) struct GroupBinding {
@@ -61,8 +70,13 @@ impl GroupClaim for () {
 }
 
 /// The options that decide what a subscription registers as.
-#[derive(Clone, Copy)]
 pub(crate) struct BindRequest {
+    /// The topics that the subscription names, which may be none.
+    pub(crate) topics: BTreeSet<TopicName>,
+    /// The retry policy, if it sends dead letters through the handle.
+    pub(crate) dead_letter_policy: Option<RetryPolicy>,
+    /// The subscription's own client properties, which may have its credentials.
+    pub(crate) properties: Vec<(String, String)>,
     /// The options select broadcast or standalone mode.
     pub(crate) is_manual_assign: bool,
     /// The retry policy writes to a retry topic, so the subscription cannot start without one.
@@ -98,6 +112,9 @@ impl PendingBinding {
         };
         let mut binding = (self.0)(request).await?;
         if let Some(registry) = &binding.registry {
+            if registry.is_direct && !is_manual_assign {
+                options.client_id = client_id::without_registry(&options.client_id);
+            }
             let linked = registry.links.current().dead_letters;
             let retries = binding.retries.as_ref().map(|reader| reader.route.borrow().topic.clone());
             binding.failure_topics = FailureTopics::choose(&binding.group, options, linked.as_ref(), retries);

@@ -6,7 +6,7 @@ use zms_core::metadata::input;
 
 use super::builder::{STATISTICS_INTERVAL, ZmsBuilder};
 use crate::{
-    config::{ConfigError, ConfigSource, Key, secret_policy, user_file},
+    config::{ConfigError, ConfigSource, Key, address::is_broker_list, secret_policy, user_file},
     consumer::Configured,
     engine::{Engine, Engines},
     kafka::{KafkaEngine, LocalTokens},
@@ -17,6 +17,9 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// The top-level keys. The setters of [`ZmsBuilder`] document them.
 const KEYS: &[Key<ZmsBuilder>] = &[
+    Key::text("kafka", "host:port, or several separated by commas", |builder: ZmsBuilder, servers| {
+        is_broker_list(servers).then(|| builder.kafka(servers.trim()))
+    }),
     Key::text("instance", "a name", |builder, name| (!name.is_empty()).then(|| builder.instance(name))),
     Key::text("addresses", "IP addresses", |builder: ZmsBuilder, list| {
         let parts = list.split([',', ' ']).filter(|part| !part.is_empty());
@@ -71,6 +74,7 @@ impl ZmsBuilder {
     pub fn from_config(path: impl AsRef<Path>) -> Result<Self, ConfigError> {
         let mut builder = Self::bare();
         builder.fill(ConfigSource::read(path.as_ref(), &|name| env::var_os(name)))?;
+        builder.check_kafka()?;
         Ok(builder)
     }
 
@@ -122,8 +126,9 @@ impl ZmsBuilder {
         }
         self.consumers = Configured::read(&mut source, &engine);
         let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-        for (variable, near) in source.misspelled(names) {
-            tracing::warn!(variable, "unknown environment variable; did you mean {near}?");
+        for (variable, near) in source.unknown_variables(names) {
+            let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+            tracing::warn!(variable, "this environment variable is no setting, and has no effect{hint}");
         }
         source.finish()
     }

@@ -86,7 +86,7 @@ connect = 'zk1'
         format!("7: consumer.drain_limit = \"3h\": expected {expected}"),
         "3: producer.bufer: unknown setting; did you mean buffer?".to_owned(),
         "5: producer.max_blok: unknown setting; did you mean max_block?".to_owned(),
-        "8: consumer.linger: unknown setting; valid settings are workers, ordering, work_stealing, stuck_after, max_buffered_messages, \
+        "8: consumer.linger: unknown setting; valid settings are topics, workers, ordering, work_stealing, stuck_after, max_buffered_messages, \
          max_buffered_bytes, max_ahead, commit_interval, drain_limit, switch_limit, unreachable_limit, attempts, \
          backoff, max_backoff, exhausted, dead_letter_topic, retry_topic, delay, rate_limit, rate_burst, properties; \
          Kafka client properties such as fetch.min.bytes belong in [consumer.properties]"
@@ -96,13 +96,31 @@ connect = 'zk1'
 }
 
 #[test]
-fn a_misspelt_variable_is_reported() {
+fn a_variable_that_is_misspelt_or_in_a_known_section_is_reported() {
     let mut source = ConfigSource::new(&|_| None);
+    source.fill(&[], KEYS, &mut ZmsBuilder::bare());
     source.fill(&["producer"], producer::KEYS, &mut producer::ProducerOptions::new());
-    let names =
-        ["ZMS_PRODUCER_BUFER", "ZMS_PRODUCER_BUFFER", "ZMS_SEED", "PRODUCER_BUFER"].map(str::to_owned);
-    let told = [("ZMS_PRODUCER_BUFER".to_owned(), "ZMS_PRODUCER_BUFFER")];
-    assert_eq!(source.misspelled(names.into_iter()), told);
+    let reported = [
+        ("ZMS_PRODUCER_BUFER", Some("ZMS_PRODUCER_BUFFER")),
+        ("ZMS_PRODUCER_LINGER", None),
+        ("ZMS_ZK_HOST", None),
+    ];
+    let reported = reported.map(|(name, near)| (name.to_owned(), near));
+    let others = ["ZMS_PRODUCER_BUFFER", "ZMS_SEED", "PRODUCER_BUFER", "ZMS_KAFKA_A"].map(str::to_owned);
+    let names = reported.iter().map(|(name, _)| name.clone()).chain(others);
+    assert_eq!(source.unknown_variables(names), reported);
+}
+
+#[tokio::test]
+async fn a_kafka_address_excludes_that_of_zookeeper() {
+    let both = read("kafka = ['k1:9092', 'k2:9092']", &[("ZMS_ZK", "zk1:2181")]).unwrap();
+    assert!(both.connect().await.unwrap_err().to_string().contains("both ZooKeeper's address"));
+    assert!(
+        refused("", &[("ZMS_KAFKA", "k1")])[0]
+            .ends_with("expected host:port, or several separated by commas")
+    );
+    let in_code = ZmsBuilder::bare().kafka("http://k1:9092").connect().await.unwrap_err();
+    assert!(in_code.to_string().contains("must be host:port"), "{in_code}");
 }
 
 #[test]

@@ -89,6 +89,8 @@ impl PollStatus {
 /// Reports whether a subscription can follow the registry.
 #[derive(Clone)]
 pub(crate) struct RegistryProbe {
+    /// The handle has only a Kafka address, and its registry exists in its own memory.
+    pub(crate) is_direct: bool,
     /// Returns the start of the current registry outage.
     pub(crate) away_since: Arc<dyn Fn() -> Option<SystemTime> + Send + Sync>,
     /// Returns the reason why the subscription cannot follow its entry.

@@ -50,7 +50,10 @@ impl Configured {
     }
 
     pub(crate) fn of(&self, group: Option<&str>) -> Options {
-        group.and_then(|group| self.groups.get(group)).unwrap_or(&self.all).clone()
+        match group {
+            Some(group) => self.groups.get(group).unwrap_or(&self.all).clone(),
+            None => Options { topics: Vec::new(), ..self.all.clone() },
+        }
     }
 }
 
@@ -85,6 +88,10 @@ fn check_backoff(source: &mut ConfigSource<'_>, section: &[&str], options: &Opti
 
 /// Documented on the setters of [`Subscriber`](crate::Subscriber) and [`RetryPolicy`](crate::RetryPolicy).
 const KEYS: &[Key<Options>] = &[
+    Key::text("topics", "topic names", |options, list| {
+        let topics: Vec<_> = list.split(',').map(|name| name.trim().to_owned()).collect();
+        topics.iter().all(|name| TopicName::new(name).is_ok()).then(|| Options { topics, ..options })
+    }),
     Key::count("workers", 1..=10_000, |options, workers| Options {
         workers: to_usize(workers),
         explicit_workers: true,

@@ -46,13 +46,13 @@ const RESERVED: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "topics are created by operators, never by a reader"),
     ("auto.commit.enable", COMMITS_ARE_MANAGED),
     ("auto.offset.reset", "use consume_from, or the group's consumeFrom in the registry"),
-    ("bootstrap.servers", "the registry says where the cluster is"),
+    ("bootstrap.servers", "the registry, or the setting kafka, says where the cluster is"),
     ("client.id", "use client_id"),
     ("enable.auto.commit", COMMITS_ARE_MANAGED),
     ("enable.auto.offset.store", COMMITS_ARE_MANAGED),
     ("enable.partition.eof", "it tracks log end offsets by other means"),
     ("group.id", "pass the group to subscribe"),
-    ("metadata.broker.list", "the registry says where the cluster is"),
+    ("metadata.broker.list", "the registry, or the setting kafka, says where the cluster is"),
     ("plugin.library.paths", "it loads code"),
 ];
 const COMMITS_ARE_MANAGED: &str = "offsets are committed when messages are done, not when they are fetched";
@@ -60,6 +60,8 @@ const COMMITS_ARE_MANAGED: &str = "offsets are committed when messages are done,
 /// A subscription's settings. They are documented on [`Subscriber`](crate::Subscriber).
 #[derive(Clone)]
 pub(crate) struct Options {
+    /// Empty if the group's entry alone names the topics.
+    pub(crate) topics: Vec<String>,
     pub(crate) workers: usize,
     /// Whether the application set `workers`.
     pub(crate) explicit_workers: bool,
@@ -112,6 +114,7 @@ impl fmt::Debug for Options {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let names: Vec<_> = self.properties.iter().map(|(name, _)| name).collect();
         f.debug_struct("Options")
+            .field("topics", &self.topics)
             .field("workers", &self.workers)
             .field("ordering", &self.ordering)
             .field("work_stealing", &self.work_stealing)
@@ -138,6 +141,7 @@ impl fmt::Debug for Options {
 impl Default for Options {
     fn default() -> Self {
         Self {
+            topics: Vec::new(),
             workers: std::thread::available_parallelism().map_or(4, NonZeroUsize::get),
             explicit_workers: false,
             ordering: Ordering::default(),

@@ -85,6 +85,16 @@ impl Subscriber {
         Self { pending, options: configured.of(group) }
     }
 
+    /// Names the group's topics. Default: those in the group's registry entry.
+    ///
+    /// A handle with only a [Kafka address](crate::ZmsBuilder::kafka) needs them. With a registry, the subscription
+    /// starts only if the group's entry has exactly these topics, so the same code runs in both ways.
+    #[must_use]
+    pub fn topics(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.options.topics = topics.into_iter().map(Into::into).collect();
+        self
+    }
+
     /// Sets the number of workers, which is the number of concurrent handler calls. [`Subscription::resize`] changes it
     /// later. The topics of a group that has several share them. Default: the number of CPUs.
     #[must_use]
@@ -377,7 +387,7 @@ impl Subscriber {
     /// await [`Delivery::cancelled`]. The runtime must have its timer enabled.
     ///
     /// Use [`handle_blocking`](Self::handle_blocking) for a handler that sleeps, does blocking I/O or computes for
-    /// long. Here it would occupy the runtime's threads and stall other handlers, timers and the registry session.
+    /// long. Here it would occupy the runtime's threads, and stall the service's other handlers and timers.
     ///
     /// # Errors
     /// Fails if the group cannot be resolved or is already subscribed, an option is invalid, or a thread cannot be

@@ -1,0 +1,207 @@
+//! Resolves the group of a subscription, and registers it as a member.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use futures_util::future::try_join_all;
+use tracing::warn;
+use zms_core::{
+    consumer::retry_topic,
+    metadata::name::{GroupName, TopicName, shell_quoted},
+    migration::{
+        CHECK_PROTO,
+        registration::{RegistrationData, Role},
+    },
+};
+
+use super::{dead_letters::DeadLetterSender, handle::Zms, needed_topics, subscriptions::SubscriptionGuard};
+use crate::{
+    consumer::{
+        BindRequest, FailureTopics, GroupBinding, GroupClaim, RegistrationHandle, RegistryProbe,
+        SubscribeError, SubscriptionControl,
+    },
+    routing::{GroupLease, ResolveError, TopicShare},
+    util::runtime::background,
+};
+
+/// Keeps a subscription registered, in the handle and in the registry, until it has left its group.
+struct Registration {
+    /// Shared by the subscription's topics.
+    guard: Arc<SubscriptionGuard>,
+    /// Deregisters when dropped.
+    _lease: GroupLease,
+}
+
+impl GroupClaim for Registration {
+    fn started(&self, control: SubscriptionControl) {
+        self.guard.started(control);
+    }
+}
+
+impl Zms {
+    pub(super) async fn bind(
+        &self,
+        group: &str,
+        request: BindRequest,
+    ) -> Result<GroupBinding, SubscribeError> {
+        let mut binding = self.bind_group(group, &request.topics, request.is_manual_assign).await?;
+        let linked = match self.inner.direct {
+            Some(_) => needed_topics::check(&mut binding, &request).await?,
+            None => binding.registry.as_ref().and_then(|registry| registry.links.current().retries),
+        };
+        let reads_linked = linked.is_some() && request.can_read_retries && !binding.route.borrow().broadcast;
+        if request.needs_retry_topic || reads_linked {
+            match self.bind_retries(&binding.group, linked).await {
+                Ok(reader) => binding.retries = Some(Box::new(reader)),
+                Err(error) if request.needs_retry_topic => return Err(error),
+                // The service has not asked for this topic, so it must be able to start. The health says so.
+                Err(error) => warn!(group, %error, "cannot read the group's retry topic"),
+            }
+        }
+        Ok(binding)
+    }
+
+    async fn bind_retries(
+        &self,
+        group: &GroupName,
+        linked: Option<TopicName>,
+    ) -> Result<GroupBinding, SubscribeError> {
+        let topic = linked.map_or_else(|| retry_topic::names_for(group).map(|(topic, _)| topic), Ok)?;
+        let declared = self.inner.direct.iter().map(|_| topic.clone()).collect();
+        let reason = match self.bind_group(topic.as_str(), &declared, false).await {
+            Ok(binding) if binding.other_topics.is_empty() && binding.route.borrow().topic == topic => {
+                if !binding.route.borrow().broadcast {
+                    return Ok(binding);
+                }
+                format!("group {topic} reads the retry topic, and must not broadcast")
+            }
+            Ok(_) => format!("group {topic} must read the retry topic {topic}, and no other"),
+            Err(SubscribeError::Unresolved(ResolveError::UnknownGroup { .. })) => {
+                format!(
+                    "the retry topic is not set up; run `zmsctl group set {group} --retries --dead-letters`"
+                )
+            }
+            Err(error) => return Err(error),
+        };
+        Err(SubscribeError::Option { group: group.clone(), reason })
+    }
+
+    async fn bind_group(
+        &self,
+        group: &str,
+        named: &BTreeSet<TopicName>,
+        broadcast: bool,
+    ) -> Result<GroupBinding, SubscribeError> {
+        let group = GroupName::new(group)?;
+        let guard = Arc::new(self.inner.subscriptions.reserve(Some(&group))?);
+        if let Some(direct) = &self.inner.direct {
+            if named.is_empty() {
+                let reason = "without a registry, a subscription must name its topics; set `topics` in the code, or in the \
+                              file's section of the group";
+                return Err(SubscribeError::Option { group, reason: reason.to_owned() });
+            }
+            // This registry fails only once the handle is closed.
+            let topics: Vec<_> = named.iter().cloned().collect();
+            direct.declare_group(&group, &topics).await.map_err(|_| ResolveError::Closed)?;
+        }
+        let registration =
+            RegistrationData { proto: CHECK_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
+        let lease = self.inner.router.member(&group, registration.clone()).await?;
+        let all = lease.topics();
+        check_agreement(&group, named, &all)?;
+        // Unlike a plain lease, a share never follows its group to another topic.
+        let mut leases = if all.len() > 1 || !named.is_empty() {
+            let shares = all.iter().map(|topic| TopicShare { topic: topic.clone(), all: all.clone() });
+            let leases =
+                shares.map(|share| self.inner.router.member_for(&group, share, registration.clone()));
+            // The first lease has only served to find the topics.
+            try_join_all(leases).await?
+        } else {
+            vec![lease]
+        };
+        let bind = |lease| self.member_binding(group.clone(), Arc::clone(&guard), lease, broadcast);
+        let first = bind(leases.remove(0));
+        Ok(GroupBinding { other_topics: leases.into_iter().map(bind).collect(), ..first })
+    }
+
+    fn member_binding(
+        &self,
+        group: GroupName,
+        guard: Arc<SubscriptionGuard>,
+        lease: GroupLease,
+        broadcast: bool,
+    ) -> GroupBinding {
+        let peers = Some(lease.peers());
+        let registration =
+            Some(RegistrationHandle { writer: Arc::clone(&lease.writer), runtime: background(), broadcast });
+        GroupBinding { registration, peers, ..self.binding(group, guard, lease) }
+    }
+
+    /// Migrations do not wait for a standalone reader, so it does not register.
+    pub(super) async fn bind_standalone(
+        &self,
+        topic: &str,
+        request: BindRequest,
+    ) -> Result<GroupBinding, SubscribeError> {
+        let topic = TopicName::new(topic)?;
+        let group = GroupName::new(topic.as_str())?;
+        if request.topics.iter().any(|named| *named != topic) {
+            let reason = "a standalone reader has one topic, so `topics` cannot name others".to_owned();
+            return Err(SubscribeError::Option { group, reason });
+        }
+        let guard = self.inner.subscriptions.reserve(None)?;
+        let lease = self.inner.router.reader(&topic, &group).await?;
+        let mut binding = self.binding(group, Arc::new(guard), lease);
+        if self.inner.direct.is_some() {
+            needed_topics::check(&mut binding, &request).await?;
+        }
+        Ok(binding)
+    }
+
+    fn binding(&self, group: GroupName, guard: Arc<SubscriptionGuard>, lease: GroupLease) -> GroupBinding {
+        let router = Arc::downgrade(&self.inner.router);
+        let failure_routes = Arc::downgrade(&self.inner.failure_routes);
+        let registry = RegistryProbe {
+            keep_route: Arc::new(move |topic| {
+                let alive = failure_routes.upgrade();
+                Box::pin(async move { alive?.keep(topic).await })
+            }),
+            links: lease.links(),
+            is_direct: self.inner.direct.is_some(),
+            away_since: Arc::new(move || router.upgrade()?.away_since()),
+            stale_reason: Arc::new(lease.stale_probe()),
+        };
+        GroupBinding {
+            group,
+            engine: Arc::clone(&self.inner.engine),
+            route: lease.routes.clone(),
+            registration: None,
+            dead_letters: Some(Arc::new(DeadLetterSender(Arc::clone(&self.inner.resolver)))),
+            registry: Some(registry),
+            peers: None,
+            claim: Box::new(Registration { guard, _lease: lease }),
+            other_topics: Vec::new(),
+            retries: None,
+            failure_topics: FailureTopics::default(),
+        }
+    }
+}
+
+/// Checks that the topics which a subscription names, if any, are those of its group's entry.
+fn check_agreement(
+    group: &GroupName,
+    named: &BTreeSet<TopicName>,
+    entry: &[TopicName],
+) -> Result<(), SubscribeError> {
+    let entry: BTreeSet<_> = entry.iter().cloned().collect();
+    if named.is_empty() || *named == entry {
+        return Ok(());
+    }
+    let [named, entry] =
+        [named, &entry].map(|topics| topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(","));
+    let reason = format!(
+        "the subscription names the topics {named}, but the group's entry has {entry}; correct the service, or stop \
+         the group and run `zmsctl group set {} --topic {named}`",
+        shell_quoted(group)
+    );
+    Err(SubscribeError::Option { group: group.clone(), reason })
+}
