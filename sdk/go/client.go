@@ -21,7 +21,8 @@ type Client struct {
 }
 
 // Connect connects to the registry at an address such as "zk1:2181,zk2:2181/prod". If the address is empty,
-// it comes from ZMS_ZK or the [ConfigFile]. The context limits only this call.
+// it comes from ZMS_ZK or the [ConfigFile], unless the client has a [Kafka] address instead. The context limits
+// only this call.
 func Connect(ctx context.Context, zookeeper string, options ...Option) (*Client, error) {
 	if zookeeper != "" {
 		options = append([]Option{Setting("zookeeper.connect", zookeeper)}, options...)

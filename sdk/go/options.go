@@ -4,6 +4,7 @@ package zms
 
 import (
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -26,6 +27,10 @@ func Setting(name, value string) Option {
 	return func(c *config) { c.settings = append(c.settings, name, value) }
 }
 
+// Kafka sets the bootstrap servers of one cluster, in place of ZooKeeper. The default is ZMS_KAFKA. Each
+// consumer then needs [Topics], and the service cannot follow a migration.
+func Kafka(bootstrap string) Option { return Setting("kafka", bootstrap) }
+
 // Instance sets the name that operators and brokers see. The default is the program's name.
 func Instance(name string) Option { return Setting("instance", name) }
 
@@ -43,6 +48,12 @@ func consumeOption(namesAndValues ...string) ConsumeOption {
 
 // ConsumeSetting sets any key of the [consumer] section of zms.toml, or consume_from or instance_id.
 func ConsumeSetting(name, value string) ConsumeOption { return consumeOption(name, value) }
+
+// Topics names the group's topics. A client without a registry needs them. With a registry, they must be those
+// of the group's entry.
+func Topics(first string, more ...string) ConsumeOption {
+	return consumeOption("topics", strings.Join(append([]string{first}, more...), ","))
+}
 
 // Workers sets the number of concurrent handler calls. The default is the number of CPUs.
 func Workers(count int) ConsumeOption { return consumeOption("workers", strconv.Itoa(count)) }

@@ -144,7 +144,7 @@ impl From<ConnectError> for Failure {
             ConnectError::NoRegistry => Self::new(
                 FailureKind::Config,
                 "no registry is configured: pass ZooKeeper's address, set ZMS_ZK, or set `connect` in the file's \
-                 [zookeeper] section",
+                 [zookeeper] section; to use one Kafka cluster without a registry, set ZMS_KAFKA or `kafka` instead",
             ),
             _ => Self::new(FailureKind::Config, error.to_string()),
         }

@@ -3,7 +3,7 @@
 import math
 import os
 import sys
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from datetime import datetime, timedelta
 from pathlib import Path
 from typing import Literal, TypedDict
@@ -24,6 +24,8 @@ class ConnectOptions(TypedDict, total=False):
 
     config: str | os.PathLike[str]
     """The path of a zms.toml."""
+    kafka: str
+    """The bootstrap servers of one cluster, in place of ZooKeeper. Each subscription then needs `topics`."""
     instance: str
     """The name that operators and brokers see. The default is the script's name."""
     settings: Mapping[str, object]
@@ -33,6 +35,8 @@ class ConnectOptions(TypedDict, total=False):
 class SubscribeOptions(TypedDict, total=False):
     """The keys of the `[consumer]` section of zms.toml, and a few more. A number as a duration is seconds."""
 
+    topics: str | Sequence[str]
+    """A client without a registry needs them. With a registry, they must be those of the group's entry."""
     workers: int
     ordering: Literal["partition", "key", "unordered"]
     attempts: int
@@ -77,7 +81,7 @@ def start_connecting(
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; pass keys of zms.toml in `settings`")
     if not isinstance(zookeeper, str | None):
         raise TypeError(f'the address must be a str such as "zk1:2181", not {type(zookeeper).__name__}')
-    named = {"zookeeper.connect": zookeeper, "instance": options.get("instance")}
+    named = {"zookeeper.connect": zookeeper, "kafka": options.get("kafka"), "instance": options.get("instance")}
     settings = _settings(options.get("settings", {})) + _settings(named)
     return _native.connect(events, _program(), options.get("config"), settings, sandbox)
 
