@@ -20,7 +20,7 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
-use super::{assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list};
+use super::{assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list, uncommitted};
 use crate::{
     context::{open_cluster, run_blocking},
     error::CommandError,
@@ -40,6 +40,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: D
             findings
                 .extend(join_all(topics.iter().map(|meta| comparison.unreadable_offsets(name, meta))).await);
         }
+        findings.extend(join_all(topics.iter().map(|meta| comparison.uncommitted(name, meta))).await);
         findings.push(comparison.missing_on_brokers(name).await);
         findings.retain(Option::is_some);
         findings.dedup();
@@ -155,6 +156,28 @@ impl Comparison<'_> {
                 .means("its lag is unknown, and the topic cannot migrate unless the migration is forced")
                 .action("check the group's brokers, and that this principal may describe the group"),
         )
+    }
+
+    /// [`Self::unreadable_offsets`] reports offsets that cannot be read.
+    async fn uncommitted(&self, name: &str, meta: &GroupMeta) -> Option<Finding> {
+        let (group, topic, timeout) = (GroupName::new(name).ok()?, meta.topic.clone(), self.timeout);
+        let is_on_kafka = self.snapshot.cluster(meta.cluster.as_str())?.broker == BrokerKind::Kafka;
+        // A member of the SDK commits each partition when it gets it.
+        if !is_on_kafka || meta.broadcast || !self.admin.members(&group).await.ok()?.is_empty() {
+            return None;
+        }
+        let finding = self.request(&meta.cluster, move |client| {
+            let Some(info) = client.topic(&topic, timeout)?.filter(|info| info.leaderless.is_empty()) else {
+                return Ok(None);
+            };
+            let commits = client.committed(&group, &topic, timeout)?;
+            // A group without any offset is new, and starts as `consumeFrom` says.
+            if commits.is_empty() || usize::try_from(info.partitions) == Ok(commits.len()) {
+                return Ok(None);
+            }
+            Ok(uncommitted::check(&group, &topic, &commits, &client.log_ranges(&topic, timeout)?))
+        });
+        finding.await.ok()?
     }
 
     /// Kafka creates a group of any name on demand, but other brokers may not.

@@ -25,6 +25,7 @@ mod snapshot;
 mod spelling;
 mod standby;
 mod topic;
+mod uncommitted;
 mod unread;
 
 use zms_sdk::{ClusterName, TopicName};
