@@ -14,3 +14,4 @@ mod harness;
 mod producer;
 mod registry;
 mod timestamps;
+mod without_registry;

@@ -1,0 +1,132 @@
+//! A service that has only a Kafka address, and then joins a registry.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use zms_integration_tests::{
+    cli::{Deployment, Operator, Repeating, assert_contains, assert_found, check},
+    kafka::{commit, read_payloads},
+    recorder::Recorder,
+    services::Shared,
+    wait::{TIMEOUT, await_some, await_that, block_on},
+};
+use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, Subscription, Zms, consumer::Exhausted};
+
+fn connect_directly() -> Zms {
+    block_on(Zms::builder().kafka(Shared::get().a().bootstrap()).connect()).unwrap()
+}
+
+#[test]
+fn missing_topics_are_named_with_their_commands_and_then_take_retries_and_dead_letters() {
+    let (cluster, zms, name) = (Shared::get().a(), connect_directly(), Shared::unique("orders"));
+    let calls = Recorder::new();
+    let subscribe = |topics: &[&str]| {
+        let (calls, policy) =
+            (calls.clone(), RetryPolicy::new().attempts(2).via_retry_topic().then(Exhausted::DeadLetter));
+        let fail = move |delivery: Delivery| {
+            calls.record(&delivery);
+            Outcome::Retry
+        };
+        block_on(zms.subscribe(&name).topics(topics.to_vec()).retry(policy).handle_blocking(fail))
+    };
+    assert_contains(&subscribe(&[]).unwrap_err().to_string(), "must name its topics");
+    let refused = block_on(zms.send(&name, Message::new("0"))).unwrap_err().to_string();
+    assert_contains(&refused, "kafka-topics.sh");
+    let refused = subscribe(&[&name]).unwrap_err().to_string();
+    for (prefix, advised, partitions) in [("", "<number>", 2), ("retry.", "18", 18), ("dlq.", "1", 1)] {
+        let topic = format!("{prefix}{name}");
+        let command = format!(
+            "--bootstrap-server {} --create --topic {topic} --partitions {advised}`",
+            cluster.bootstrap()
+        );
+        assert_contains(&refused, &command);
+        cluster.create_topic(&topic, partitions).unwrap();
+    }
+
+    let _subscription = subscribe(&[&name]).unwrap();
+    // The producer relies on its last look at the missing topic for a second.
+    let receipt = await_some("a send succeeds", || block_on(zms.send(&name, Message::new("0"))).ok());
+    assert_eq!(receipt.cluster.as_str(), "unregistered");
+    assert_eq!(read_payloads(cluster, &format!("dlq.{name}"), 1), ["0"]);
+    assert_eq!(calls.deliveries().iter().map(Delivery::attempt).collect::<Vec<_>>(), [1, 2]);
+    await_that("the service is ready", || zms.health().is_ready());
+    block_on(zms.close(TIMEOUT)).unwrap();
+}
+
+#[test]
+fn a_service_joins_a_registry_under_load_and_only_then_follows_a_migration() {
+    let (a, b) = (Shared::get().a(), Shared::get().b());
+    let fixture = Deployment::between(Operator::new(), a, b);
+    let (name, calls) = (fixture.topic.clone(), Recorder::new());
+    a.create_topic(&name, 4).unwrap();
+    let start = |zms: Zms| -> (Zms, Subscription) {
+        let subscriber = zms.subscribe(&name).topics([&name]).property("heartbeat.interval.ms", "200");
+        let subscription = block_on(calls.join(subscriber));
+        (zms, subscription)
+    };
+    let mut instances = [start(connect_directly()), start(connect_directly())];
+    let (sender, sent) = (Arc::new(Mutex::new(instances[0].0.clone())), Arc::new(AtomicUsize::new(0)));
+    let traffic = {
+        let (sender, sent, topic) = (Arc::clone(&sender), Arc::clone(&sent), name.clone());
+        Repeating::every(Duration::from_millis(10), move || {
+            let number = sent.fetch_add(1, SeqCst);
+            let message = Message::new(number.to_string()).key((number % 9).to_string());
+            block_on(sender.lock().send(&topic, message)).unwrap();
+        })
+    };
+
+    fixture.done(&format!("cluster add a --bootstrap {}", a.direct_bootstrap()));
+    fixture.done(&format!("cluster add b --bootstrap {}", b.direct_bootstrap()));
+    fixture.done("cluster import a --match $T");
+    for instance in &mut instances {
+        let plan = fixture.migrate("--plan -o json").expect(5).json();
+        check(&plan, "block", &name);
+        let zms = block_on(Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect())
+            .unwrap();
+        let refused = block_on(zms.subscribe(&name).topics(["other"]).handle_blocking(drop)).unwrap_err();
+        assert_contains(
+            &refused.to_string(),
+            &format!("names the topics other, but the group's entry has {name}"),
+        );
+        *sender.lock() = zms.clone();
+        let (old, _subscription) = std::mem::replace(instance, start(zms));
+        block_on(old.close(TIMEOUT)).unwrap();
+    }
+    fixture.migrate("").expect(0);
+    await_that("the target is read", || calls.count_where(|it| it.cluster().as_str() == "b") > 0);
+    drop(traffic);
+    await_that("everything is handled", || calls.count() >= sent.load(SeqCst));
+    calls.assert_once(0..sent.load(SeqCst));
+    calls.assert_ordered();
+    let mut partitions = BTreeMap::new();
+    for delivery in calls.deliveries() {
+        assert_eq!(
+            *partitions.entry(delivery.key_bytes()).or_insert(delivery.partition()),
+            delivery.partition()
+        );
+    }
+}
+
+#[test]
+fn doctor_says_beforehand_which_records_the_sdk_would_replay() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("produce $T old --partition 1 --count 3");
+    commit(fixture.source(), &fixture.topic, &fixture.topic, 0);
+    fixture.done("cluster import a --match $T");
+    let doctor = || fixture.run("doctor --topic $T -o json").json();
+    let (report, subject) = (doctor(), fixture.expand("group $T"));
+    assert_found(&report, "note", &subject, "has no offset on partition 1");
+    let finding = report["findings"].as_array().unwrap().iter().find(|it| it["subject"] == subject).unwrap();
+    assert_contains(finding["found"].as_str().unwrap(), "up to 3 records");
+    fixture.done(
+        finding["action"].as_str().unwrap().split('`').nth(1).unwrap().strip_prefix("zmsctl ").unwrap(),
+    );
+    assert!(!doctor().to_string().contains("has no offset on"));
+}
