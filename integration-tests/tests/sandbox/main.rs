@@ -26,3 +26,4 @@ mod several_topics;
 mod shutdown;
 mod standby;
 mod stress;
+mod unit_testing;

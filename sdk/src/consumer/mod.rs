@@ -39,6 +39,12 @@ mod worker;
 
 pub(crate) use self::control::context::Dropped;
 pub(crate) use self::cutover::RegistrationHandle;
+#[cfg(feature = "testing")]
+pub(crate) use self::handler::{
+    cancellation::Cancellation,
+    delivery::{Origin, RecordBatch},
+    log_id::TopicCopy,
+};
 pub(crate) use self::options::configured::Configured;
 pub(crate) use self::{
     control::{context::RegistryProbe, failure_topics::FailureTopics},

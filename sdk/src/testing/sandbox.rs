@@ -3,9 +3,12 @@
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
-use zms_core::metadata::{
-    name::{ClusterName, GroupName, NameError, TopicName},
-    property::{Scope, check},
+use zms_core::{
+    consumer::retry_topic,
+    metadata::{
+        name::{ClusterName, GroupName, NameError, TopicName},
+        property::{Scope, check},
+    },
 };
 
 use super::{
@@ -15,6 +18,7 @@ use super::{
 use crate::{
     admin::{Admin, AdminError, Format, GroupMeta, Safety},
     client::{ConnectError, Zms, ZmsBuilder},
+    consumer::DEAD_LETTER_PREFIX,
     migration::{
         MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState,
         failure_topics::was_left_behind,
@@ -69,6 +73,12 @@ pub enum SandboxError {
     /// The migration failed.
     #[error(transparent)]
     Move(#[from] MigrationError),
+    /// The runtime's clock is paused.
+    #[error(
+        "the sandbox cannot run while tokio's clock is paused, because its clusters answer in real time and every \
+         timeout would expire first; remove `start_paused`, or call the handler with a `DeliveryBuilder`"
+    )]
+    PausedClock,
     /// The sandbox has no such cluster.
     #[error("the sandbox has no cluster {name}; it was started with {known:?}")]
     NoCluster {
@@ -83,8 +93,11 @@ impl Sandbox {
     /// Starts and registers a single-broker cluster for each name.
     ///
     /// # Errors
-    /// [`SandboxError`] if a name is invalid or a cluster cannot be started.
+    /// [`SandboxError`] if a name is invalid, a cluster cannot be started, or tokio's clock is paused.
     pub async fn start(names: impl IntoIterator<Item = &str>) -> Result<Self, SandboxError> {
+        if is_clock_paused() {
+            return Err(SandboxError::PausedClock);
+        }
         let store = MemoryRegistry::new();
         let admin = Admin::new(store.shared());
         let mut clusters = BTreeMap::new();
@@ -130,6 +143,27 @@ impl Sandbox {
             meta.consumer.extend(settable.clone().map(|&(name, value)| (name.to_owned(), value.to_owned())));
         });
         add.await?;
+        Ok(())
+    }
+
+    /// Gives a group the topics `retry.<group>` and `dlq.<group>`, like `zmsctl group set --retries --dead-letters`.
+    /// A test can read the dead letters with [`Zms::standalone`].
+    ///
+    /// # Errors
+    /// [`SandboxError`] if the group does not exist, or has one of those topics already.
+    pub async fn failure_topics(&self, group: &str) -> Result<(), SandboxError> {
+        let group = GroupName::new(group)?;
+        let cluster = self.admin.group_entry(&group).await?.cluster;
+        let (retries, reader) = retry_topic::names_for(&group)?;
+        let dead_letters = TopicName::new(format!("{DEAD_LETTER_PREFIX}{group}"))?;
+        self.topic(&retries, i32::try_from(retry_topic::PARTITIONS).unwrap_or(i32::MAX), &cluster).await?;
+        self.group(&reader, &retries).await?;
+        self.topic(&dead_letters, 1, &cluster).await?;
+        let link = |entry: &mut GroupMeta| {
+            (entry.retry_topic, entry.dead_letter_topic) =
+                (Some(retries.clone()), Some(dead_letters.clone()));
+        };
+        self.admin.set_group(&group, Safety::Forced, link).await?;
         Ok(())
     }
 
@@ -268,8 +302,30 @@ impl Sandbox {
     }
 }
 
+/// Tokio has no call for this, so the function watches whether its clock advances with the system's.
+fn is_clock_paused() -> bool {
+    let before = tokio::time::Instant::now();
+    let real = std::time::Instant::now();
+    while real.elapsed().is_zero() {
+        std::hint::spin_loop();
+    }
+    tokio::time::Instant::now() == before
+}
+
 impl fmt::Debug for Sandbox {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Sandbox").field("clusters", &self.clusters).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_paused_clock_is_refused_at_once() {
+        assert!(matches!(Sandbox::start(["a"]).await, Err(SandboxError::PausedClock)));
+        tokio::time::resume();
+        Sandbox::start(["a"]).await.unwrap();
     }
 }
