@@ -24,6 +24,9 @@ use zms_sdk::{
 /// Below Kubernetes' default grace period of 30 s.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(25);
 
+/// How long a request waits for the broker. Without a limit, it would wait for 30 s during an outage.
+const SEND_TIMEOUT: Duration = Duration::from_secs(3);
+
 #[derive(Serialize, Deserialize)]
 struct Order {
     id: u64,
@@ -47,7 +50,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let billing = zms
         .subscribe("billing")
         .ordering(Ordering::Key)
-        .retry(RetryPolicy::new().attempts(3).then(Exhausted::DeadLetter))
+        // Only a permanent error makes a dead letter. Any other is retried until its cause is gone.
+        .retry(RetryPolicy::new().attempts(u32::MAX).then(Exhausted::DeadLetter))
         .handle_json(bill)
         .await?;
     let service = Arc::new(Service { zms, billing });
@@ -69,8 +73,14 @@ async fn place_order(
     State(service): State<Arc<Service>>,
     Json(order): Json<Order>,
 ) -> (StatusCode, Json<Value>) {
-    let message = Message::default().key_copied(&order.customer);
-    match service.zms.send_json("orders", message, &order).await {
+    // The id lets a consumer recognise an order that its caller has placed again.
+    let message = Message::default().key_copied(&order.customer).id(order.id.to_string());
+    let Ok(sent) = tokio::time::timeout(SEND_TIMEOUT, service.zms.send_json("orders", message, &order)).await
+    else {
+        // The producer goes on trying, so the order may still be stored.
+        return (StatusCode::GATEWAY_TIMEOUT, Json(json!({ "retryable": false })));
+    };
+    match sent {
         Ok(receipt) => (StatusCode::ACCEPTED, Json(json!({ "cluster": receipt.cluster.as_str() }))),
         Err(error) => {
             eprintln!("order {}: {error}", order.id);
@@ -85,7 +95,7 @@ async fn place_order(
     }
 }
 
-/// A permanent error is dead-lettered at once, as is a message that is not an `Order`. Other errors get three attempts.
+/// A permanent error is dead-lettered at once, as is a message that is not an `Order`. Other errors are retried.
 async fn bill(order: Order, delivery: Delivery) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     if order.cents == 0 {
         return Err(PermanentError::new(format!("order {} has no amount", order.id)).into());

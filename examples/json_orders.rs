@@ -36,7 +36,8 @@ async fn main() -> Result<(), Error> {
     let signal = Arc::clone(&billed);
     let _billing = zms
         .subscribe("billing")
-        .retry(RetryPolicy::new().attempts(3).then(Exhausted::DeadLetter))
+        // Only a permanent error makes a dead letter. Any other is retried until its cause is gone.
+        .retry(RetryPolicy::new().attempts(u32::MAX).then(Exhausted::DeadLetter))
         .handle_json::<Order>(move |order, _delivery| bill(order, Arc::clone(&signal)))
         .await?;
 

@@ -17,8 +17,9 @@ use super::outcome::Outcome;
 /// ```
 /// use std::time::Duration;
 /// use zms_sdk::consumer::{Exhausted, RetryPolicy};
+/// // Only a permanent error makes a dead letter. Any other, such as a database outage, is retried until it ends.
 /// let policy = RetryPolicy::new()
-///     .attempts(3)
+///     .attempts(u32::MAX)
 ///     .backoff(Duration::from_millis(50), Duration::from_secs(2))
 ///     .then(Exhausted::DeadLetter);
 /// # let _ = policy;
