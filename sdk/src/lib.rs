@@ -1,75 +1,79 @@
-//! A client for many Kafka and `RocketMQ` clusters. A service sends to a topic name and subscribes with a group name, and
-//! `ZooKeeper` maps each name to a cluster.
-//!
-//! Create one [`Zms`] per process. Send with [`Zms::send`] or a [`Producer`]. Consume with [`Zms::subscribe`], which returns
-//! a [`Subscriber`] to configure and start a [`Subscription`].
-//!
-//! | Reader | Modules |
-//! |---|---|
-//! | Service author | the crate root, [`consumer`], [`producer`], [`config`], [`registry`], [`kafka`] |
-//! | Monitoring | [`status`] |
-//! | Operator | [`admin`], [`migration`] |
-//! | Adapter author | [`spi`] |
-//! | Tests | `testing`, with the feature of that name |
+//! A client for Kafka and `RocketMQ`. A service sends to a topic name and subscribes with a group name. It can start
+//! with the address of one Kafka cluster. Once `ZooKeeper` maps its names to clusters, operators can migrate its topics
+//! while it runs.
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use zms_sdk::{
-//!     Delivery, Message, Outcome, RetryPolicy, Zms,
-//!     consumer::{Batch, ConsumeFrom, Exhausted, Ordering, SeekTo},
-//! };
+//! use zms_sdk::{Delivery, Message, Zms};
+//!
+//! async fn bill(order: Delivery) -> std::io::Result<()> {
+//!     println!("billing {:?}", order.key());
+//!     Ok(())
+//! }
 //!
 //! # async fn service() -> Result<(), Box<dyn std::error::Error>> {
-//! let zms = Zms::connect("zk1:2181,zk2:2181").await?;
+//! let zms = Zms::builder().connect().await?; // reads ZMS_KAFKA or ZMS_ZK
+//! let billing = zms.subscribe("billing").topics(["orders"]).handle(bill).await?;
 //! zms.send("orders", Message::new("paid").key("order-42")).await?;
-//!
-//! // Handle 16 keys at a time, each in order. After three attempts, send the message to the topic dlq.billing.
-//! let policy = RetryPolicy::new()
-//!     .attempts(3)
-//!     .backoff(Duration::from_millis(100), Duration::from_secs(5))
-//!     .then(Exhausted::DeadLetter);
-//! let billing = zms
-//!     .subscribe("billing")
-//!     .ordering(Ordering::Key)
-//!     .workers(16)
-//!     .rate_limit(2_000, 100)
-//!     .retry(policy)
-//!     .handle(|order: Delivery| async move {
-//!         match order.payload() {
-//!             None => Outcome::dead_letter("an order without content"),
-//!             Some(_content) => Outcome::Done, // a handler can also return a Result; an error is retried
-//!         }
-//!     })
-//!     .await?;
-//! billing.ready().await?;
-//!
-//! // Handle batches of up to 500 messages, on threads that may block.
-//! let reporting = zms
-//!     .subscribe("reporting")
-//!     .handle_batch_blocking(500, |orders: Batch| println!("{} orders", orders.len()))
-//!     .await?;
-//! reporting.ready().await?;
-//!
-//! // Deliver every new message to every instance.
-//! let cache = zms
-//!     .subscribe("cache")
-//!     .broadcast()
-//!     .consume_from(ConsumeFrom::Latest)
-//!     .handle(|order: Delivery| async move { println!("forget {:?}", order.key()) })
-//!     .await?;
-//! cache.ready().await?;
-//!
-//! // Resize, seek and check the health of running subscriptions.
-//! billing.resize(4)?;
-//! for partition in reporting.inspect().partitions {
-//!     reporting.seek(partition.partition, SeekTo::Timestamp(1_700_000_000_000)).await?;
-//! }
-//! println!("ready: {}, {:?}", zms.health().is_ready(), billing.health());
-//!
+//! // The service runs here, and keeps `billing`.
 //! zms.close(Duration::from_secs(10)).await?;
 //! # Ok(())
 //! # }
 //! ```
+//!
+//! Create one [`Zms`] for the process, and [close](Zms::close) it before the process exits. Keep each
+//! [`Subscription`], because dropping it stops the consumer. The SDK creates no topics. With a registry, an operator
+//! must also register each topic and group.
+//!
+//! A handler's future must own what it uses. Give it state with a plain closure that clones it, such as
+//! `move |order| bill(database.clone(), order)`. [`Subscriber`] has the options, and handlers for JSON, batches and
+//! blocking code.
+//!
+//! # Guarantees
+//!
+//! - By default, a send succeeds once all in-sync replicas have the message.
+//! - Each message is handled at least once. Its offset is committed only after its handler has succeeded, so a
+//!   crash repeats some messages. [`Subscriber::start_offsets`] lets a database apply each exactly once.
+//! - The messages of a partition are handled one at a time and in order, or those of a key with
+//!   [`Ordering::Key`](consumer::Ordering::Key).
+//! - A planned migration fails no send, and loses, repeats or reorders no message. A failover can repeat and reorder.
+//! - Memory is bounded: one buffer serves all producers, and each subscription has a budget.
+//!
+//! # Errors
+//!
+//! | Error | What to do |
+//! |---|---|
+//! | [`ConnectError`], [`SubscribeError`] | Return it from `main`. Its text names the setting or the command that fixes it |
+//! | [`SendError`] | Send again if it [is retryable](SendError::is_retryable). Its [outcome](SendError::outcome) tells whether the message may be stored |
+//! | A handler's error or panic | The SDK retries the message, and those ordered after it wait. A [`RetryPolicy`] can end in a dead letter |
+//! | [`PermanentError`](consumer::PermanentError) | Return it for a bad message, to go to the policy's last step at once |
+//!
+//! Outages are no errors of a subscription. They appear in [`Zms::health`], which also serves probes.
+//!
+//! # Cargo features
+//!
+//! | Feature | Enables |
+//! |---|---|
+//! | `zstd` (default) | zstd compression |
+//! | `signal` | `Zms::run_until_signal`, which shuts down on SIGINT or SIGTERM |
+//! | `testing` | The module `testing` |
+//! | `ssl`, `ssl-vendored`, `gssapi`, `oidc` | TLS and authentication to the brokers |
+//! | `zookeeper-tls`, `zookeeper-sasl` | TLS and SASL to `ZooKeeper` |
+//! | `rocketmq` | `RocketMQ` clusters |
+//! | `opentelemetry`, `tower` | Traces, and a `tower::Service` as a handler |
+//!
+//! # Testing
+//!
+//! `testing::DeliveryBuilder` makes a [`Delivery`] for the unit test of a handler. `testing::Sandbox` runs clusters and
+//! a registry in the test's process, and can migrate a topic between them.
+//!
+//! # Modules
+//!
+//! | Reader | Modules |
+//! |---|---|
+//! | Service author | The crate root, [`consumer`], [`producer`], [`config`], [`status`], [`kafka`], [`registry`] |
+//! | Author of an adapter for another broker | [`spi`] |
+//! | Operator | [`admin`], [`migration`] |
 
 pub mod admin;
 mod client;
@@ -126,6 +130,7 @@ pub use crate::{
 #[cfg(all(doctest, feature = "testing"))]
 #[doc = include_str!("../../README.md")]
 #[doc = include_str!("../../docs/consuming.md")]
+#[doc = include_str!("../../docs/first-service.md")]
 #[doc = include_str!("../../docs/getting-started.md")]
 #[doc = include_str!("../../docs/producing.md")]
 #[cfg_attr(feature = "signal", doc = include_str!("../../docs/running-a-service.md"))]
