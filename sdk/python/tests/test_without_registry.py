@@ -11,9 +11,9 @@ def test_both_addresses_are_refused():
 
 
 def test_a_subscription_without_a_registry_needs_topics():
-    with zms.connect(kafka="kafka.invalid:9092") as client:
-        with pytest.raises(zms.ConfigError, match="must name its topics"):
-            client.subscribe("billing", print)
+    client = zms.connect(kafka="kafka.invalid:9092")
+    with client, pytest.raises(zms.ConfigError, match="must name its topics"):
+        client.subscribe("billing", print)
 
 
 def test_topics_must_agree_with_the_registry(client):

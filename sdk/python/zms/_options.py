@@ -81,7 +81,11 @@ def start_connecting(
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; pass keys of zms.toml in `settings`")
     if not isinstance(zookeeper, str | None):
         raise TypeError(f'the address must be a str such as "zk1:2181", not {type(zookeeper).__name__}')
-    named = {"zookeeper.connect": zookeeper, "kafka": options.get("kafka"), "instance": options.get("instance")}
+    named = {
+        "zookeeper.connect": zookeeper,
+        "kafka": options.get("kafka"),
+        "instance": options.get("instance"),
+    }
     settings = _settings(options.get("settings", {})) + _settings(named)
     return _native.connect(events, _program(), options.get("config"), settings, sandbox)
 
