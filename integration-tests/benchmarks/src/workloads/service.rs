@@ -89,7 +89,7 @@ const fn steady<const RATE: u32>(name: &'static str, what: &'static str) -> Work
         mock_limit: 5_000,
         settings: &[("producer", settings::PRODUCER), ("consumer", settings::CONSUMER)],
         profile: "durable",
-        note: Some(|_| "the SDK lingers only while that gathers messages".to_owned()),
+        note: Some(|_| "the SDK lingers only where that halves its requests".to_owned()),
         ours: |job| ours(job, Load::Steady(RATE), Duration::ZERO),
         standards: &[],
         incumbents: const {
