@@ -22,6 +22,15 @@ jobs:
       - uses: ./.github/actions/prepare
       - run: .ci/run
 
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: cargo build --locked -p zmsctl
+      - run: cargo test --locked -p zms-examples --bin first_service --test testing_your_service
+
   slow:
     name: ${{ matrix.target }}
     runs-on: ubuntu-24.04
