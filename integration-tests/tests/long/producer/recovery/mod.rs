@@ -143,10 +143,10 @@ fn measure(fault: &Fault, client: Client, cluster: &KafkaCluster, inject: fn(&Si
     let gateway = RewritingProxy::with_round_trip(&cluster.bootstrap(), fault.round_trip).unwrap();
     let side =
         Side::start(client, cluster, &gateway.proxy().address(), topic, (fault.partitions, fault.rate));
-    let site = Site { fault, client, cluster, gateway, side };
-    site.last(2);
-    inject(&site);
-    (site.side.succeeds(15 * fault.rate as usize), site.side.finish(cluster))
+    let setup = Site { fault, client, cluster, gateway, side };
+    setup.last(2);
+    inject(&setup);
+    (setup.side.succeeds(15 * fault.rate as usize), setup.side.finish(cluster))
 }
 
 fn rolling_restart(fault: &Fault) -> [(bool, Counts); 2] {
@@ -159,7 +159,9 @@ fn rolling_restart(fault: &Fault) -> [(bool, Counts); 2] {
     for broker in cluster.brokers() {
         broker.stop().unwrap();
         broker.restart().unwrap();
-        sides.iter().for_each(|side| await_in_sync(&cluster, &side.topic));
+        for side in &sides {
+            await_in_sync(&cluster, &side.topic);
+        }
     }
     sides.map(|side| (side.succeeds(5 * fault.rate as usize), side.finish(&cluster)))
 }
