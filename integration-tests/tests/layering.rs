@@ -67,7 +67,7 @@ const ZMSCTL: Rules = Rules {
     layers: &[
         Layers {
             parent: "",
-            children: "suggest cli commands migration listing java_entries args output ops context signal pattern time \
+            children: "suggest cli commands foreground listing java_entries args output ops context signal pattern time \
                    wrap text error exit",
         },
         Layers {

@@ -16,7 +16,7 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    migration::{
+    foreground::{
         drain_monitor::{RESULTS, row, was_interrupted, watch},
         next_command,
         options::{MigrationFlags, TimingArgs},
@@ -108,7 +108,7 @@ impl DrainArgs {
         if inventory.is_some() {
             Box::pin(warnings::warn_of_messages_left(context, &self.name)).await;
         }
-        Ok(crate::migration::fence::add_to_drain_report(
+        Ok(crate::foreground::fence::add_to_drain_report(
             context,
             &ended,
             self.result(&ended, inventory.as_ref()),

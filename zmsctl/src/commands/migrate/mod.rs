@@ -9,7 +9,7 @@ use clap::Subcommand;
 use zms_sdk::{GroupName, TopicName};
 
 use self::resume::{OverrideArgs, RunArgs};
-use crate::{context::Context, error::CommandError, migration::options::VerifyArgs, output::view::View};
+use crate::{context::Context, error::CommandError, foreground::options::VerifyArgs, output::view::View};
 
 const STATUS_EXAMPLES: &str = "\
 Examples:

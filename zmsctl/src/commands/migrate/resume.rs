@@ -16,7 +16,7 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    migration::{
+    foreground::{
         failure_topics::{Runs, announce_staying},
         fence,
         monitor::{Expected, monitor_all},

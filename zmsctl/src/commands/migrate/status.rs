@@ -12,7 +12,7 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    migration::{failure_topics::inspection, plain_groups},
+    foreground::{failure_topics::inspection, plain_groups},
     ops::migration::{messages::rollback_command, progress},
     output::view::{View, table},
     text::{first_few, plural, sanitize},

@@ -11,7 +11,7 @@ use zms_sdk::{
 use crate::{
     context::Context,
     error::CommandError,
-    migration::{failure_topics::inspection, verify::failure},
+    foreground::{failure_topics::inspection, verify::failure},
     ops::migration::checklist::Checklist,
     output::view::View,
 };

@@ -16,7 +16,7 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     exit::Exit,
-    migration::{
+    foreground::{
         drain_monitor,
         options::{MigrationFlags, TimingArgs},
     },

@@ -13,7 +13,7 @@ use zms_sdk::{
 use crate::{
     context::Context,
     error::CommandError,
-    migration::{
+    foreground::{
         monitor::{Expected, monitor, refused},
         options::migrator,
     },

@@ -14,7 +14,7 @@ use zms_sdk::{
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    migration::{
+    foreground::{
         failure_topics::{Runs, announce_staying, inspection},
         monitor::{Expected, monitor_all, not_started, refused},
         next_command,
@@ -72,7 +72,7 @@ impl MigrateArgs {
         let run = Box::pin(self.start_or_resume(context, &migrator, selection));
         let monitored = monitor_all(&self.name, run, interrupt, Expected::Migrated, context.output());
         let (report, others) = Box::pin(monitored).await?;
-        let report = crate::migration::fence::add_to_report(context, &self.name, report).await;
+        let report = crate::foreground::fence::add_to_report(context, &self.name, report).await;
         Ok(others.add_to_report(context, &self.name, report).await)
     }
 

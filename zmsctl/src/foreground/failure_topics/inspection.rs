@@ -13,7 +13,7 @@ use zms_sdk::{
 };
 
 use super::{KEY, kind, label};
-use crate::{error::CommandError, migration::plan::Plan, ops::migration::progress, output::view::View};
+use crate::{error::CommandError, foreground::plan::Plan, ops::migration::progress, output::view::View};
 
 /// Adds the `plans` to that of the parent.
 pub(crate) fn add_to_plan(selection: &Selection, plans: &[Plan], mut view: View) -> View {

@@ -20,7 +20,7 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     exit::Exit,
-    migration::{
+    foreground::{
         drain_display::{changes, warnings},
         fence,
         monitor::{PAUSED, STOP_TIMEOUT, pauses_producers, refused},
