@@ -1,6 +1,6 @@
 //! Runs the migrations of many topics in the foreground, and lists their results.
 
-use std::{collections::HashSet, future::Future, time::Duration};
+use std::{collections::HashSet, future::Future};
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -10,6 +10,7 @@ use zms_sdk::migration::{
 
 use super::{
     drain_display::{DrainDisplay, warnings},
+    follow::{Ending, Followed, Follower, PAUSED, STOP_TIMEOUT},
     report,
 };
 use crate::{
@@ -24,8 +25,19 @@ use crate::{
 
 pub(crate) const RESULTS: &[&str] = &["topic", "state", "detail"];
 
-/// How often the display is refreshed while nothing changes.
-pub(super) const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
+const COMPLETING: &str =
+    "starting no more migrations, and completing the running ones; press Ctrl-C again to stop now";
+
+/// The kind of command that runs the migrations.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Style {
+    /// Shows each topic's checks, and stops at Ctrl-C as the migration of one topic does.
+    NamedTopics,
+    /// Shows each topic's checks, and completes the running migrations after Ctrl-C.
+    Drain,
+    /// Like `Drain`, for a command that has shown the checks.
+    Rebalance,
+}
 
 pub(crate) fn was_interrupted(ended: &DrainProgress) -> bool {
     ended.topics.iter().any(|it| matches!(it.state, TopicState::Waiting | TopicState::Moving(_)))
@@ -42,81 +54,82 @@ pub(crate) fn outcome(ended: &DrainProgress, place: &str) -> (String, Option<Com
     (text, counts.failure(&message))
 }
 
-/// Displays the drain, with the checks of each topic, until it ends or the operator stops it.
+/// Starts the migrations, and displays them until they end or the operator stops them.
 pub(crate) async fn watch(
     drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
-    interrupt: Interrupt,
     output: Output,
+    style: Style,
 ) -> Result<DrainProgress, CommandError> {
-    follow(drain, interrupt, output, output == Output::Table).await
-}
-
-/// Like [`watch`], for a caller that has shown the checks.
-pub(crate) async fn watch_quietly(
-    drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
-    output: Output,
-) -> Result<DrainProgress, CommandError> {
-    follow(drain, Interrupt::install()?, output, false).await
-}
-
-async fn follow(
-    drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
-    mut interrupt: Interrupt,
-    output: Output,
-    shows_checks: bool,
-) -> Result<DrainProgress, CommandError> {
-    let mut drain = interrupt.cancellable(drain).await.unwrap_or_else(|| Err(not_started()))?;
-    let mut watcher = Watcher::new(output, shows_checks);
-    // None until the topics are listed.
-    let mut progress = None;
-    let mut is_stopping = false;
-    let mut has_ended = false;
-    while !has_ended {
-        tokio::select! {
-            // Progress is polled first, so that the report includes every migration that has started.
-            biased;
-            changed = timeout(REFRESH_INTERVAL, drain.changed()) => match changed {
-                Ok(Some(changed)) => progress = Some(changed),
-                Ok(None) => has_ended = true,
-                Err(_elapsed) => {}
-            },
-            () = interrupt.received() => {
-                if is_stopping {
-                    return progress.ok_or_else(not_started);
-                }
-                is_stopping = true;
-                drain.begin_no_more();
-                watcher.display.print("starting no more migrations, and completing the running ones; press Ctrl-C again to stop now");
-            }
-        }
-        watcher.show(&drain, progress.as_ref());
-    }
-    Ok(drain.end().await?)
+    let mut interrupt = Interrupt::install()?;
+    let drain = interrupt.cancellable(drain).await.unwrap_or_else(|| Err(not_started()))?;
+    let mut watcher = Watcher::new(drain, output, style);
+    let ending = Follower::new(&mut interrupt).follow(&mut watcher).await;
+    watcher.end(ending).await?.ok_or_else(not_started)
 }
 
 /// Displays the progress of a drain, and each check and warning once.
 pub(super) struct Watcher {
-    pub(crate) display: DrainDisplay,
+    drain: ClusterDrain,
+    /// `None` until the topics are listed.
+    progress: Option<DrainProgress>,
+    display: DrainDisplay,
     output: Output,
-    shows_checks: bool,
+    style: Style,
     warned: HashSet<String>,
 }
 
 impl Watcher {
-    pub(crate) fn new(output: Output, shows_checks: bool) -> Self {
-        Self { display: DrainDisplay::new(output), output, shows_checks, warned: HashSet::new() }
+    pub(super) fn new(drain: ClusterDrain, output: Output, style: Style) -> Self {
+        let display = DrainDisplay::new(output);
+        Self { drain, progress: None, display, output, style, warned: HashSet::new() }
     }
 
-    pub(crate) fn show(&mut self, drain: &ClusterDrain, progress: Option<&DrainProgress>) {
-        for (topic, preflight) in drain.take_preflights().iter().filter(|_| self.shows_checks) {
+    /// Returns the final state of each topic, or `None` if the drain was stopped before it had listed them.
+    pub(super) async fn end(self, ending: Ending) -> Result<Option<DrainProgress>, CommandError> {
+        drop(self.display);
+        if ending == Ending::Ended {
+            return Ok(Some(self.drain.end().await?));
+        }
+        let Some(seen) = self.progress else { return Ok(None) };
+        // Without an answer, the report has the phases that were last seen.
+        let stopped = timeout(STOP_TIMEOUT, self.drain.stop()).await;
+        Ok(Some(stopped.ok().and_then(Result::ok).unwrap_or(seen)))
+    }
+}
+
+impl Followed for Watcher {
+    async fn changed(&mut self) -> bool {
+        let Some(progress) = self.drain.changed().await else { return false };
+        self.progress = Some(progress);
+        true
+    }
+
+    fn show(&mut self) {
+        let shows_checks = self.output == Output::Table && self.style != Style::Rebalance;
+        for (topic, preflight) in self.drain.take_preflights().iter().filter(|_| shows_checks) {
             self.display.print(&Checklist::new(topic, preflight).brief(topic));
         }
-        let Some(progress) = progress else { return };
+        let Some(progress) = &self.progress else { return };
         self.display.show(progress);
         for warning in warnings(progress, self.output) {
             if self.warned.insert(warning.clone()) {
                 self.display.print(&warning);
             }
+        }
+    }
+
+    fn print(&self, text: &str) {
+        self.display.print(text);
+    }
+
+    fn begin_stopping(&mut self) {
+        self.drain.begin_no_more();
+    }
+
+    fn reason_to_continue(&self) -> Option<&'static str> {
+        match self.style {
+            Style::NamedTopics => self.drain.pauses_producers().then_some(PAUSED),
+            Style::Drain | Style::Rebalance => Some(COMPLETING),
         }
     }
 }

@@ -6,10 +6,11 @@
 //! [`report`].
 
 mod display;
-pub(crate) mod drain_display;
+mod drain_display;
 pub(crate) mod drain_monitor;
 pub(crate) mod failure_topics;
 pub(crate) mod fence;
+mod follow;
 pub(crate) mod monitor;
 pub(crate) mod next_command;
 pub(crate) mod options;

@@ -1,16 +1,19 @@
-//! Runs a migration in the foreground, and handles Ctrl-C.
+//! Runs the migration of one topic in the foreground.
 
-use std::{future::Future, time::Duration};
+use std::future::Future;
 
 use tokio::time::{Instant, timeout};
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, MigrationError, MigrationHandle, MigrationOutcome, MigrationProgress, Phase},
+    migration::{
+        Blocker, MigrationError, MigrationHandle, MigrationOutcome, MigrationProgress, Phase, Warning,
+    },
 };
 
 use super::{
     display::{ProgressDisplay, with_times},
     failure_topics::Runs,
+    follow::{Ending, Followed, Follower, PAUSED, STOP_TIMEOUT},
     report,
 };
 use crate::{
@@ -25,14 +28,6 @@ use crate::{
     signal::Interrupt,
     text::sanitize,
 };
-
-/// How often the display is refreshed while nothing changes.
-const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// The timeout for reading the migration's state after an interrupt.
-pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(5);
-/// The response to the first Ctrl-C while a migration pauses producers.
-pub(super) const PAUSED: &str =
-    "producers are paused: stopping as soon as they resume; press Ctrl-C again to stop now";
 
 /// The outcome for which the command exits with 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,82 +58,109 @@ pub(crate) async fn monitor_all(
     output: Output,
 ) -> Result<(View, Runs), CommandError> {
     let (run, mut others) = interrupt.cancellable(run).await.unwrap_or_else(|| Err(not_started(topic)))?;
-    let result = follow(topic, run, &mut others, &mut interrupt, expected, output).await;
-    if result.is_err() {
-        others.begin_stopping();
-    }
-    others.finish(&mut interrupt).await;
+    let mut follower = Follower::new(&mut interrupt);
+    let mut shown = Shown::new(topic, run, &mut others, output);
+    let ending = follower.follow(&mut shown).await;
+    let Shown { run, display, last_running, .. } = shown;
+    drop(display);
+    let result = match ending {
+        Ending::Ended => conclude(topic, run, expected).await,
+        Ending::MustStop => {
+            others.stop().await;
+            Err(stop(run, &last_running).await)
+        }
+    };
+    follower.is_stopping |= result.is_err();
+    others.finish(&mut follower).await;
     match result {
         Ok(view) => Ok((view, others)),
         Err(error) => Err(others.add_to_error(topic, error)),
     }
 }
 
-/// Displays all migrations until that of `topic` ends or is interrupted.
-async fn follow(
-    topic: &TopicName,
-    mut run: MigrationHandle,
-    others: &mut Runs,
-    interrupt: &mut Interrupt,
-    expected: Expected,
-    output: Output,
-) -> Result<View, CommandError> {
-    let mut display = ProgressDisplay::new(output);
-    let mut progress = run.progress();
-    let mut received = Instant::now();
-    // Verification follows the last phase, when the migration is idle again.
-    let mut last_running = run.progress();
-    let mut warned = Vec::new();
-    // With JSON output, every line of stderr is a progress object.
-    let mut checklist_is_due = output == Output::Table;
-    loop {
+/// The migration of a topic, with those of its retry and dead-letter topics.
+struct Shown<'a> {
+    topic: &'a TopicName,
+    run: MigrationHandle,
+    others: &'a mut Runs,
+    display: ProgressDisplay,
+    progress: MigrationProgress,
+    received: Instant,
+    has_ended: bool,
+    /// Verification follows the last phase, when the migration is idle again.
+    last_running: MigrationProgress,
+    warned: Vec<Warning>,
+    checklist_is_due: bool,
+}
+
+impl<'a> Shown<'a> {
+    fn new(topic: &'a TopicName, run: MigrationHandle, others: &'a mut Runs, output: Output) -> Self {
+        Self {
+            topic,
+            others,
+            display: ProgressDisplay::new(output),
+            progress: run.progress(),
+            received: Instant::now(),
+            has_ended: false,
+            last_running: run.progress(),
+            warned: Vec::new(),
+            // With JSON output, every line of stderr is a progress object.
+            checklist_is_due: output == Output::Table,
+            run,
+        }
+    }
+}
+
+impl Followed for Shown<'_> {
+    async fn changed(&mut self) -> bool {
         tokio::select! {
-            changed = timeout(REFRESH_INTERVAL, run.changed()) => match changed {
-                Ok(Some(changed)) => (progress, received) = (changed, Instant::now()),
-                Ok(None) => break,
-                Err(_elapsed) => {}
+            changed = self.run.changed() => match changed {
+                Some(progress) => (self.progress, self.received) = (progress, Instant::now()),
+                None => self.has_ended = true,
             },
-            () = others.changed() => {}
-            () = interrupt.received() => {
-                if others.begin_stopping() {
-                    others.stop().await;
-                    return Err(stop(run, &last_running).await);
-                }
-                if pauses_producers(&progress) || others.pauses_producers() {
-                    display.print(PAUSED);
-                }
+            () = self.others.next_state() => {}
+        }
+        if self.progress.phase != Phase::Idle {
+            self.last_running.clone_from(&self.progress);
+        }
+        !self.has_ended
+    }
+
+    fn show(&mut self) {
+        if self.checklist_is_due
+            && let Some(preflight) = self.run.preflight()
+        {
+            let checklist = Checklist::new(self.topic, &preflight);
+            self.display.print(&checklist.text_for(subject(&self.run.progress()), &preflight.groups));
+            self.warned = preflight.survey.warnings;
+            self.checklist_is_due = false;
+        }
+        if self.has_ended {
+            return;
+        }
+        self.display.show(&with_times(&self.progress, |left| left.saturating_sub(self.received.elapsed())));
+        for warning in &self.progress.warnings {
+            if !self.warned.contains(warning) {
+                self.display.warn(warning);
+                self.warned.push(warning.clone());
             }
         }
-        if progress.phase != Phase::Idle {
-            last_running.clone_from(&progress);
-        }
-        if others.is_stopping() && !pauses_producers(&progress) && !others.pauses_producers() {
-            others.stop().await;
-            return Err(stop(run, &last_running).await);
-        }
-        if checklist_is_due && let Some(preflight) = run.preflight() {
-            display.print(
-                &Checklist::new(topic, &preflight).text_for(subject(&run.progress()), &preflight.groups),
-            );
-            warned = preflight.survey.warnings;
-            checklist_is_due = false;
-        }
-        display.show(&with_times(&progress, |left| left.saturating_sub(received.elapsed())));
-        for warning in &progress.warnings {
-            if !warned.contains(warning) {
-                display.warn(warning);
-                warned.push(warning.clone());
-            }
-        }
-        for line in others.update() {
-            display.print(&line);
+        for line in self.others.update() {
+            self.display.print(&line);
         }
     }
-    if checklist_is_due && let Some(preflight) = run.preflight() {
-        display
-            .print(&Checklist::new(topic, &preflight).text_for(subject(&run.progress()), &preflight.groups));
+
+    fn print(&self, text: &str) {
+        self.display.print(text);
     }
-    drop(display);
+
+    fn reason_to_continue(&self) -> Option<&'static str> {
+        pauses_producers(&self.progress).then_some(PAUSED).or(self.others.reason_to_continue())
+    }
+}
+
+/// Returns the report of a migration that has ended.
+async fn conclude(topic: &TopicName, run: MigrationHandle, expected: Expected) -> Result<View, CommandError> {
     let view = if run.progress().mode.is_grow() { report::of_growth } else { report::view };
     let report = match run.end().await {
         Err(MigrationError::Unverified { report, failures, .. }) => {

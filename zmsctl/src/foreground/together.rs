@@ -3,22 +3,19 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tokio::time::timeout;
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{
-        ClusterDrain, DrainProgress, MigrationError, Migrator, TopicDrain, TopicState,
-        failure_topics::Selection,
-    },
+    migration::{DrainProgress, MigrationError, Migrator, TopicDrain, TopicState, failure_topics::Selection},
 };
 
 use super::{
-    drain_monitor::{REFRESH_INTERVAL, RESULTS, Watcher, row},
-    monitor::{PAUSED, STOP_TIMEOUT, not_started},
+    drain_monitor::{RESULTS, Style, Watcher, row},
+    follow::Follower,
+    monitor::not_started,
     plan::Plan,
 };
 use crate::{
-    context::{Context, Output},
+    context::Context,
     error::CommandError,
     exit::Exit,
     ops::migration::{drain_result::TopicCounts, request::Request},
@@ -110,8 +107,11 @@ impl<'a> Together<'a> {
             return Ok(self.report(refusal, false).await);
         }
         let drain = migrator.start_together(&self.named, self.request.options.clone());
-        let (ended, was_interrupted) = self.follow(drain, &mut interrupt).await?;
-        Ok(self.report(ended, was_interrupted).await)
+        let mut watcher = Watcher::new(drain, self.context.output(), Style::NamedTopics);
+        let mut follower = Follower::new(&mut interrupt);
+        let ending = follower.follow(&mut watcher).await;
+        let ended = watcher.end(ending).await?.ok_or_else(|| not_started(&self.named[0]))?;
+        Ok(self.report(ended, follower.is_stopping).await)
     }
 
     /// Returns the state of each topic if a retry or dead-letter topic keeps them all from starting.
@@ -131,49 +131,6 @@ impl<'a> Together<'a> {
             TopicDrain { topic: plan.topic, state }
         });
         Ok(Some(DrainProgress { topics: named.chain(others).collect() }))
-    }
-
-    /// Displays all migrations until they have ended or are interrupted. Also returns whether they were.
-    async fn follow(
-        &self,
-        mut drain: ClusterDrain,
-        interrupt: &mut Interrupt,
-    ) -> Result<(DrainProgress, bool), CommandError> {
-        let output = self.context.output();
-        let mut watcher = Watcher::new(output, output == Output::Table);
-        // None until the topics are listed.
-        let mut progress = None;
-        let mut is_stopping = false;
-        loop {
-            tokio::select! {
-                // Progress is polled first, so that the report includes every migration that has started.
-                biased;
-                changed = timeout(REFRESH_INTERVAL, drain.changed()) => match changed {
-                    Ok(Some(changed)) => progress = Some(changed),
-                    Ok(None) => {
-                        watcher.show(&drain, progress.as_ref());
-                        return Ok((drain.end().await?, is_stopping));
-                    }
-                    Err(_elapsed) => {}
-                },
-                () = interrupt.received() => {
-                    if std::mem::replace(&mut is_stopping, true) {
-                        break;
-                    }
-                    drain.begin_no_more();
-                    if drain.pauses_producers() {
-                        watcher.display.print(PAUSED);
-                    }
-                }
-            }
-            if is_stopping && !drain.pauses_producers() {
-                break;
-            }
-            watcher.show(&drain, progress.as_ref());
-        }
-        let seen = progress.ok_or_else(|| not_started(&self.named[0]))?;
-        // Without an answer, the report has the phases that were last seen.
-        Ok((timeout(STOP_TIMEOUT, drain.stop()).await.ok().and_then(Result::ok).unwrap_or(seen), true))
     }
 
     async fn report(&self, mut ended: DrainProgress, was_interrupted: bool) -> View {

@@ -17,7 +17,7 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     foreground::{
-        drain_monitor::{RESULTS, row, was_interrupted, watch},
+        drain_monitor::{RESULTS, Style, row, was_interrupted, watch},
         next_command,
         options::{MigrationFlags, TimingArgs},
         plan::Plan,
@@ -35,7 +35,6 @@ use crate::{
         view::{View, table},
         warnings,
     },
-    signal::Interrupt,
     text::{plural, sanitize, topics_in_place},
 };
 
@@ -95,7 +94,7 @@ impl DrainArgs {
             unplaced = spread.unplaced;
             Ok(migrator.start_each(spread.targets, options))
         };
-        let mut ended = Box::pin(watch(drain, Interrupt::install()?, context.output())).await?;
+        let mut ended = Box::pin(watch(drain, context.output(), Style::Drain)).await?;
         ended.topics.extend(unplaced.into_iter().map(|(topic, reason)| {
             let refusal = MigrationError::Refused(vec![Blocker::Check(Box::new(reason))]);
             TopicDrain { topic, state: TopicState::Failed(refusal) }

@@ -175,7 +175,7 @@ impl RebalanceArgs {
         let options =
             DrainOptions::new(self.flags.to_options(any)).concurrency(self.concurrency.get().into());
         let targets = routes.into_iter().map(|(topic, (_, to))| (topic, to)).collect();
-        drain_monitor::watch_quietly(async { Ok(migrator.start_each(targets, options)) }, context.output())
-            .await
+        let drain = async { Ok(migrator.start_each(targets, options)) };
+        drain_monitor::watch(drain, context.output(), drain_monitor::Style::Rebalance).await
     }
 }

@@ -23,11 +23,11 @@ use crate::{
     foreground::{
         drain_display::{changes, warnings},
         fence,
-        monitor::{PAUSED, STOP_TIMEOUT, pauses_producers, refused},
+        follow::{Followed, Follower, PAUSED, STOP_TIMEOUT},
+        monitor::{pauses_producers, refused},
     },
     ops::migration::{checklist::Checklist, request::has_succeeded},
     output::{print::note, view::View},
-    signal::Interrupt,
     text::sanitize,
 };
 
@@ -42,8 +42,8 @@ pub(crate) struct Runs {
     output: Output,
     printed: BTreeMap<TopicName, String>,
     warned: HashSet<String>,
-    /// Set by the first Ctrl-C.
-    is_stopping: bool,
+    /// The command has stopped them, after Ctrl-C or the failure of their parent.
+    was_stopped: bool,
 }
 
 struct Run {
@@ -68,21 +68,8 @@ impl Runs {
         (run, Self { drain: Some(drain), topics: topics.collect(), selection, output, ..Self::default() })
     }
 
-    /// Notes that the command is to stop. Returns whether that was already the case.
-    pub(crate) fn begin_stopping(&mut self) -> bool {
-        std::mem::replace(&mut self.is_stopping, true)
-    }
-
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.is_stopping
-    }
-
-    pub(crate) fn pauses_producers(&self) -> bool {
-        self.drain.as_ref().is_some_and(ClusterDrain::pauses_producers)
-    }
-
     /// Completes when [`Self::update`] has something to do. Cancel safe.
-    pub(crate) async fn changed(&mut self) {
+    pub(crate) async fn next_state(&mut self) {
         let Some(drain) = &mut self.drain else { return std::future::pending().await };
         match drain.changed().await {
             Some(progress) => self.set_states(progress),
@@ -114,23 +101,11 @@ impl Runs {
     }
 
     /// Displays the migrations until they have ended, or until the operator stops them.
-    pub(crate) async fn finish(&mut self, interrupt: &mut Interrupt) {
-        while self.drain.is_some() {
-            if self.is_stopping && !self.pauses_producers() {
-                break;
-            }
-            if interrupt.cancellable(self.changed()).await.is_none() {
-                if self.begin_stopping() {
-                    break;
-                }
-                if self.pauses_producers() {
-                    note(PAUSED);
-                }
-            }
-            for line in self.update() {
-                note(&line);
-            }
+    pub(in crate::foreground) async fn finish(&mut self, follower: &mut Follower<'_>) {
+        if self.drain.is_some() {
+            follower.follow(self).await;
         }
+        self.was_stopped = follower.is_stopping;
         self.stop().await;
     }
 
@@ -192,7 +167,7 @@ impl Runs {
     fn code(&self) -> Exit {
         let is_unverified =
             |run: &Run| matches!(run.state, TopicState::Failed(MigrationError::Unverified { .. }));
-        if self.is_stopping {
+        if self.was_stopped {
             Exit::Interrupted
         } else if self.topics.iter().all(|run| run.has_succeeded() || is_unverified(run)) {
             Exit::Unverified
@@ -206,6 +181,27 @@ impl Runs {
             self.topics.iter().filter(|run| !run.has_succeeded()).map(Run::describe).collect();
         (!lines.is_empty())
             .then(|| format!("{}\n  to continue: zmsctl migrate resume {parent}", lines.join("\n  ")))
+    }
+}
+
+impl Followed for Runs {
+    async fn changed(&mut self) -> bool {
+        self.next_state().await;
+        !self.has_ended
+    }
+
+    fn show(&mut self) {
+        for line in self.update() {
+            note(&line);
+        }
+    }
+
+    fn print(&self, text: &str) {
+        note(text);
+    }
+
+    fn reason_to_continue(&self) -> Option<&'static str> {
+        self.drain.as_ref().is_some_and(ClusterDrain::pauses_producers).then_some(PAUSED)
     }
 }
 
