@@ -1,4 +1,4 @@
-//! Opens the connections that commands use: the registry, SDK clients and the brokers' admin clients.
+//! Opens the sessions that commands use: those of the registry and of SDK clients.
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
@@ -6,14 +6,11 @@ use clap::Args;
 use tokio::sync::OnceCell;
 use zms_core::{metadata::path, migration::History};
 use zms_sdk::{
-    ClusterName, TopicName, Zms, ZmsBuilder,
-    admin::{Admin, AdminError, ClusterMeta},
+    TopicName, Zms, ZmsBuilder,
+    admin::{Admin, AdminError},
     migration::{CoordinatorConfig, Migrator},
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
-    spi::{
-        ClusterAdmin, ClusterFault, ClusterSpec, Engine, Engines, MigrationClient, MigrationEngine,
-        SharedRegistry,
-    },
+    spi::SharedRegistry,
 };
 
 use crate::{error::CommandError, time::parse_duration};
@@ -169,50 +166,6 @@ impl Context {
         Ok(builder.connect().await?)
     }
 
-    /// Opens an admin client for one of the registry's clusters.
-    pub(crate) fn cluster_admin(
-        &self,
-        admin: &Admin,
-        name: &ClusterName,
-        meta: &ClusterMeta,
-    ) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
-        match &self.source {
-            RegistrySource::ZooKeeper(_) => open_cluster(admin, name, meta),
-            #[cfg(test)]
-            RegistrySource::Memory(_) => {
-                Err(CommandError::Other("an in-memory registry has no brokers".to_owned()))
-            }
-        }
-    }
-
-    /// Opens a client that can also list a cluster's groups, and a topic's replicas and own settings.
-    pub(crate) async fn cluster_inspector(
-        &self,
-        admin: &Admin,
-        name: &ClusterName,
-    ) -> Result<Arc<dyn MigrationClient>, CommandError> {
-        let spec = self.cluster_spec(admin, name).await?;
-        engines(admin).open_for_moves(&spec).map_err(|error| CommandError::Refused(error.to_string()))
-    }
-
-    /// Resolves a cluster's entry for opening clients.
-    pub(crate) async fn cluster_spec(
-        &self,
-        admin: &Admin,
-        name: &ClusterName,
-    ) -> Result<ClusterSpec, CommandError> {
-        let meta = admin.connectable_cluster(name).await?;
-        match &self.source {
-            RegistrySource::ZooKeeper(_) => Engines::default()
-                .resolve(name, &meta)
-                .map_err(|fault| CommandError::Refused(fault.to_string())),
-            #[cfg(test)]
-            RegistrySource::Memory(_) => {
-                Err(CommandError::Other("an in-memory registry has no brokers".to_owned()))
-            }
-        }
-    }
-
     /// Closes the registry session.
     pub(crate) async fn close(&self) {
         if let Some(registry) = self.registry.get() {
@@ -298,35 +251,6 @@ impl fmt::Debug for Credential {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Credential")
     }
-}
-
-/// Returns `false` for a kind of broker that only a service's own engine supports.
-pub(crate) fn has_engine(name: &ClusterName, meta: &ClusterMeta) -> bool {
-    !matches!(Engines::default().resolve(name, meta), Err(ClusterFault::UnsupportedBroker { .. }))
-}
-
-/// Returns the engines for opening clients of the registry's clusters.
-pub(crate) fn engines(admin: &Admin) -> Engines {
-    Engines::default().using(admin.registry())
-}
-
-/// Opens an admin client for a cluster entry. Read `meta` with [`Admin::connectable_cluster`].
-pub(crate) fn open_cluster(
-    admin: &Admin,
-    name: &ClusterName,
-    meta: &ClusterMeta,
-) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
-    let engines = engines(admin);
-    let spec = engines.resolve(name, meta).map_err(|fault| CommandError::Refused(fault.to_string()))?;
-    engines.open_admin(&spec).map_err(|error| CommandError::Refused(error.to_string()))
-}
-
-/// Reads a cluster's entry and opens an admin client for it.
-pub(crate) async fn connect_cluster(
-    admin: &Admin,
-    name: &ClusterName,
-) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
-    open_cluster(admin, name, &admin.connectable_cluster(name).await?)
 }
 
 /// Runs blocking Kafka requests on tokio's blocking pool.

@@ -3,7 +3,7 @@
 //! [`cli`] parses the command line and dispatches to a module of [`commands`]. A command calls [`ops`] and
 //! returns a [`View`], which `main` prints as a table or as JSON, or a [`CommandError`], which selects the
 //! exit code. Streaming commands such as `consume` write through [`output::print`] instead. Only [`context`]
-//! opens connections.
+//! and [`ops::brokers::endpoint`] open connections.
 
 #![allow(
     clippy::doc_markdown,

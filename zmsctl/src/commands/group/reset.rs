@@ -7,10 +7,11 @@ use serde_json::Value;
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::GroupMeta};
 
 use crate::{
-    context::{Context, connect_cluster, run_blocking},
+    context::{Context, run_blocking},
     error::CommandError,
     ops::{
         backlog::{failures, offsets::broadcast_notice},
+        brokers::endpoint::Endpoint,
         edits::reset::{OffsetReset, ResetTarget},
         failure_topics::links::{Role, loss::amount},
     },
@@ -72,7 +73,7 @@ impl ResetArgs {
         let mut resets = Vec::new();
         for view in self.selected(&group)? {
             let cluster = self.cluster.clone().unwrap_or(view.cluster);
-            let client = connect_cluster(admin, &cluster).await?;
+            let client = Endpoint::read(admin, &cluster).await?.admin()?;
             resets.push(OffsetReset {
                 client,
                 group: self.name.clone(),

@@ -6,8 +6,12 @@ use zms_core::{consumer::retry_topic, metadata::property::nearest};
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
 
 use crate::{
-    context::{Context, has_engine},
-    ops::{brokers::Brokers, failure_topics::links::Role, problem::Problem},
+    context::Context,
+    ops::{
+        brokers::{Brokers, endpoint::has_engine},
+        failure_topics::links::Role,
+        problem::Problem,
+    },
     output::print::note,
 };
 
@@ -32,7 +36,7 @@ async fn check(context: &Context, cluster: &ClusterName, topics: &[&TopicName]) 
     if !has_engine(cluster, &admin.cluster(cluster).await?) {
         return Ok(());
     }
-    let brokers = Brokers::connect(context, &admin, cluster, context.timeout().min(TIMEOUT)).await?;
+    let brokers = Brokers::connect(&admin, cluster, context.timeout().min(TIMEOUT)).await?;
     for topic in topics {
         if brokers.topic(topic).await?.is_none() {
             let existing = brokers.topics().await.map(|listing| listing.names).unwrap_or_default();

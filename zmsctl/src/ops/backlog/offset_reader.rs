@@ -23,13 +23,14 @@ use super::{
     target::Target,
 };
 use crate::{
-    context::{open_cluster, run_blocking},
+    context::run_blocking,
     error::CommandError,
     ops::{
         backlog::{
             lag::{Gaps, Lag, Part, Start, TopicLag},
             offsets::{GroupOffsets, broadcast_notice},
         },
+        brokers::endpoint::Endpoint,
         problem::Problem,
     },
 };
@@ -225,7 +226,7 @@ impl OffsetReader {
         if let Some((_, client)) = clients.get(cluster).filter(|(known, _)| *known == meta) {
             return Ok(Arc::clone(client));
         }
-        let client = open_cluster(&self.admin, cluster, &meta)?;
+        let client = Endpoint::of(&self.admin, cluster, &meta)?.admin()?;
         clients.insert(cluster.clone(), (meta, Arc::clone(&client)));
         Ok(client)
     }

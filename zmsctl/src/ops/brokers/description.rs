@@ -13,6 +13,7 @@ use super::configs;
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
+    ops::brokers::endpoint::Endpoint,
 };
 
 /// The facts that were read before the first failure, and that failure.
@@ -54,7 +55,7 @@ impl Description {
         cluster: &ClusterName,
     ) -> Self {
         let described = async {
-            let client = context.cluster_inspector(admin, cluster).await?;
+            let client = Endpoint::read(admin, cluster).await?.inspector()?;
             let topic = topic.clone();
             let cluster = cluster.clone();
             let timeout = context.timeout();

@@ -5,10 +5,7 @@ use std::time::Duration;
 use zms_core::metadata::{BrokerKind, name::shell_quoted};
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
 
-use crate::{
-    context::{connect_cluster, run_blocking},
-    error::CommandError,
-};
+use crate::{context::run_blocking, error::CommandError, ops::brokers::endpoint::Endpoint};
 
 /// Returns the command that creates the group and leaves its entry as it is.
 pub(crate) fn command(name: &GroupName, cluster: &ClusterName) -> String {
@@ -23,7 +20,7 @@ pub(crate) async fn on_cluster(
     timeout: Duration,
 ) -> Result<(), CommandError> {
     if admin.cluster(cluster).await.is_ok_and(|entry| entry.broker == BrokerKind::RocketMq) {
-        let client = connect_cluster(admin, cluster).await?;
+        let client = Endpoint::read(admin, cluster).await?.admin()?;
         let failed = |error: zms_sdk::spi::EngineError| CommandError::Other(error.reason);
         run_blocking(move || client.create_group(&group, &topic, timeout).map_err(failed)).await?;
     }

@@ -2,6 +2,7 @@
 
 pub(crate) mod configs;
 pub(crate) mod description;
+pub(crate) mod endpoint;
 pub(crate) mod group_creation;
 
 use std::{
@@ -22,6 +23,7 @@ use zms_sdk::{
     },
 };
 
+use self::endpoint::Endpoint;
 use super::problem::{CircuitBreaker, Problem};
 use crate::{
     context::{Context, run_blocking},
@@ -83,7 +85,7 @@ impl Connections {
                 Some(admin) => admin.clone(),
                 None => context.admin().await?,
             };
-            let brokers = Brokers::connect(context, &admin, cluster, context.timeout()).await?;
+            let brokers = Brokers::connect(&admin, cluster, context.timeout()).await?;
             if self.is_dry_run {
                 brokers.client.serve_dry_run();
             }
@@ -96,12 +98,11 @@ impl Connections {
 impl Brokers {
     /// Fails unless the brokers respond, with the cluster id that the entry expects.
     pub(crate) async fn connect(
-        context: &Context,
         admin: &Admin,
         cluster: &ClusterName,
         timeout: Duration,
     ) -> Result<Self, Problem> {
-        let client = context.cluster_inspector(admin, cluster).await?;
+        let client = Endpoint::read(admin, cluster).await?.inspector()?;
         let brokers = Self {
             cluster: cluster.clone(),
             id: String::new(),

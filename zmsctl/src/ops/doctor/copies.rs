@@ -11,8 +11,8 @@ use super::{
     snapshot::{RegistrySnapshot, uses},
 };
 use crate::{
-    context::{Context, has_engine},
-    ops::{CONCURRENCY, inventory::Inventory, problem::Problem},
+    context::Context,
+    ops::{CONCURRENCY, brokers::endpoint::has_engine, inventory::Inventory, problem::Problem},
 };
 
 /// Other checks report a cluster or an entry that cannot be read.

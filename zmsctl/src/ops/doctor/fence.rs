@@ -23,6 +23,7 @@ use super::{
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
+    ops::brokers::endpoint::Endpoint,
     text::plural,
 };
 
@@ -126,7 +127,7 @@ async fn former_cluster(
     topics: Vec<FormerTopic>,
 ) -> Result<Vec<Finding>, CommandError> {
     let admin = context.admin().await?;
-    let client = context.cluster_admin(&admin, &cluster, &admin.connectable_cluster(&cluster).await?)?;
+    let client = Endpoint::read(&admin, &cluster).await?.admin()?;
     let timeout = context.timeout();
     let name = cluster.clone();
     let (mut findings, fenced) = run_blocking(move || {

@@ -20,7 +20,10 @@ use super::{
     snapshot::{RegistrySnapshot, uses},
     topic,
 };
-use crate::{context::open_cluster, ops::edits::clusters::short_producer_expiration, text::plural};
+use crate::{
+    ops::{brokers::endpoint::Endpoint, edits::clusters::short_producer_expiration},
+    text::plural,
+};
 
 /// The time allowed for checking all topics of one cluster.
 const TOPICS_TIMEOUT: Duration = Duration::from_secs(60);
@@ -102,7 +105,7 @@ impl ClusterCheck {
         if Engines::default().resolve(&name, &self.meta).is_err() {
             return checked;
         }
-        let client = match open_cluster(admin, &name, &self.meta) {
+        let client = match Endpoint::of(admin, &name, &self.meta).and_then(|endpoint| endpoint.admin()) {
             Ok(client) => client,
             Err(failure) => {
                 let action = if failure.to_string().contains("cargo feature") {

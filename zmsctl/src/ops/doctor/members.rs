@@ -22,9 +22,12 @@ use zms_sdk::{
 
 use super::{assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list, uncommitted};
 use crate::{
-    context::{open_cluster, run_blocking},
+    context::run_blocking,
     error::CommandError,
-    ops::{backlog::stranded::clusters_of, brokers::group_creation},
+    ops::{
+        backlog::stranded::clusters_of,
+        brokers::{endpoint::Endpoint, group_creation},
+    },
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -268,7 +271,7 @@ impl Comparison<'_> {
             known.ok_or_else(|| CommandError::Missing(format!("cluster {cluster} has no usable entry")))?;
         let mut connection = connection.lock().await;
         if let Connection::Unopened = *connection {
-            *connection = Connection::Open(open_cluster(self.admin, cluster, entry)?);
+            *connection = Connection::Open(Endpoint::of(self.admin, cluster, entry)?.admin()?);
         }
         if let Connection::Open(client) = &*connection {
             let client = Arc::clone(client);

@@ -14,9 +14,9 @@ use zms_sdk::{
 };
 
 use crate::{
-    context::{Context, connect_cluster, open_cluster, run_blocking},
+    context::{Context, run_blocking},
     error::CommandError,
-    ops::placement::ensure_one_engine,
+    ops::{brokers::endpoint::Endpoint, placement::ensure_one_engine},
 };
 
 /// Asks the brokers for the cluster's id. Returns `None` for brokers without a stable one.
@@ -26,7 +26,7 @@ pub(crate) async fn stable_id(
     cluster: &ClusterMeta,
     timeout: Duration,
 ) -> Result<Option<String>, CommandError> {
-    let client = open_cluster(admin, name, cluster)?;
+    let client = Endpoint::of(admin, name, cluster)?.admin()?;
     run_blocking(move || {
         let id = client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))?;
         Ok(client.capabilities().stable_cluster_id.then_some(id))
@@ -58,7 +58,7 @@ pub(crate) async fn record_producer_expiration(
         return Ok(None);
     }
     let read = async {
-        let client = open_cluster(admin, name, &cluster)?;
+        let client = Endpoint::of(admin, name, &cluster)?.admin()?;
         run_blocking(move || {
             let settings = client.cluster_id(CONNECT_TIMEOUT).and_then(|_| client.broker_settings(TIMEOUT));
             settings.map_err(|it| CommandError::Other(it.to_string()))
@@ -108,7 +108,7 @@ pub(crate) async fn forget_broker(
             )));
         }
     }
-    let client = connect_cluster(&admin, &cluster).await?;
+    let client = Endpoint::read(&admin, &cluster).await?.admin()?;
     let timeout = context.timeout();
     run_blocking(move || match client.forget_broker(&broker, timeout) {
         Err(error) => {

@@ -12,8 +12,9 @@ use zms_sdk::{
 };
 
 use crate::{
-    context::{Context, connect_cluster, run_blocking},
+    context::{Context, run_blocking},
     error::CommandError,
+    ops::brokers::endpoint::Endpoint,
     text::plural,
 };
 
@@ -23,7 +24,7 @@ pub(crate) async fn create(
     topic: NewTopic,
     cluster: &ClusterName,
 ) -> Result<Option<i32>, CommandError> {
-    let client = connect_cluster(&context.admin().await?, cluster).await?;
+    let client = Endpoint::read(&context.admin().await?, cluster).await?.admin()?;
     let cluster = cluster.clone();
     let timeout = context.timeout();
     run_blocking(move || {

@@ -6,9 +6,9 @@ use zms_sdk::spi::LogRange;
 
 use super::{Cluster, Topic};
 use crate::{
-    context::{Context, connect_cluster},
+    context::Context,
     error::CommandError,
-    ops::{backlog::failures::log_reader::ClusterLog, problem::Problem},
+    ops::{backlog::failures::log_reader::ClusterLog, brokers::endpoint::Endpoint, problem::Problem},
     time::now_ms,
 };
 
@@ -89,11 +89,11 @@ impl TopicCopy {
         context: &Context,
         ranges: &[LogRange],
     ) -> Result<ClusterLog, CommandError> {
-        let admin = context.admin().await?;
+        let endpoint = Endpoint::read(&context.admin().await?, self.cluster.name()).await?;
         Ok(ClusterLog {
             topic: self.topic.name.clone(),
-            cluster: Arc::new(context.cluster_spec(&admin, self.cluster.name()).await?),
-            admin: connect_cluster(&admin, self.cluster.name()).await?,
+            admin: endpoint.admin()?,
+            cluster: endpoint.spec,
             ranges: ranges.to_vec(),
         })
     }

@@ -36,7 +36,7 @@ impl Measurement {
         admin: &Admin,
         cluster: &ClusterName,
     ) -> Result<Self, Problem> {
-        let brokers = Arc::new(Brokers::connect(context, admin, cluster, context.timeout()).await?);
+        let brokers = Arc::new(Brokers::connect(admin, cluster, context.timeout()).await?);
         let listing = brokers.topics().await?;
         if !listing.is_complete {
             return Err(Problem::refused(format!(

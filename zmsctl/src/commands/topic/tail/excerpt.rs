@@ -1,6 +1,6 @@
 //! Prints a fixed range of a topic's records on one cluster.
 
-use std::{collections::BTreeMap, ops::Range, str::FromStr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, str::FromStr, time::Duration};
 
 use tokio::sync::mpsc;
 use zms_sdk::{
@@ -10,9 +10,12 @@ use zms_sdk::{
 };
 
 use crate::{
-    context::{Context, Output, connect_cluster, run_blocking},
+    context::{Context, Output, run_blocking},
     error::CommandError,
-    ops::backlog::failures::log_reader::{ClusterLog, LogReader},
+    ops::{
+        backlog::failures::log_reader::{ClusterLog, LogReader},
+        brokers::endpoint::Endpoint,
+    },
     output::{
         message::{record_json, record_text},
         print::{self, note},
@@ -101,8 +104,8 @@ impl Excerpt<'_> {
         from: ConsumeFrom,
     ) -> Result<ClusterLog, CommandError> {
         let registry = context.admin().await?;
-        let cluster = Arc::new(context.cluster_spec(&registry, name).await?);
-        let admin = connect_cluster(&registry, name).await?;
+        let endpoint = Endpoint::read(&registry, name).await?;
+        let (admin, cluster) = (endpoint.admin()?, endpoint.spec);
         let (topic, timeout) = (self.topic.clone(), context.timeout());
         run_blocking(move || {
             let failed = |error| unreadable(&cluster.name, &topic, error);

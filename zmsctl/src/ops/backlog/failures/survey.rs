@@ -18,7 +18,7 @@ use super::{hosts::Hosts, log_reader::ClusterLog};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    ops::{backlog::offset_reader::OffsetReader, problem::Problem},
+    ops::{backlog::offset_reader::OffsetReader, brokers::endpoint::Endpoint, problem::Problem},
 };
 
 /// The clusters on which some topics exist.
@@ -161,7 +161,7 @@ async fn search(
 ) -> Result<Searched, CommandError> {
     let admin = context.admin().await?;
     let meta = admin.connectable_cluster(name).await?;
-    let spec = Arc::new(context.cluster_spec(&admin, name).await?);
+    let spec = Endpoint::read(&admin, name).await?.spec;
     let client = brokers.client_unless_skipped(name).await?;
     run_blocking(move || {
         // An engine without batches would wait for a dead cluster once for each topic.

@@ -3,7 +3,6 @@
 use std::{
     cmp::Reverse,
     collections::BTreeMap,
-    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -13,9 +12,12 @@ use super::Part;
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    ops::backlog::{
-        failures::log_reader::{ClusterLog, LogReader},
-        offset_reader::OffsetReader,
+    ops::{
+        backlog::{
+            failures::log_reader::{ClusterLog, LogReader},
+            offset_reader::OffsetReader,
+        },
+        brokers::endpoint::Endpoint,
     },
 };
 
@@ -59,7 +61,7 @@ impl Oldest {
             let admin = context.admin().await?;
             let log = ClusterLog {
                 topic: part.topic.clone(),
-                cluster: Arc::new(context.cluster_spec(&admin, &part.cluster).await?),
+                cluster: Endpoint::read(&admin, &part.cluster).await?.spec,
                 admin: brokers.client_unless_skipped(&part.cluster).await?,
                 ranges,
             };

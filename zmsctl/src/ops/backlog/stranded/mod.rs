@@ -22,7 +22,7 @@ use self::migrated::{MigratedEnds, read_migrated_ends};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    ops::backlog::offsets::GroupOffsets,
+    ops::{backlog::offsets::GroupOffsets, brokers::endpoint::Endpoint},
     text::{first_few, plural},
 };
 
@@ -273,7 +273,7 @@ async fn search_cluster(
 ) -> Result<Vec<Result<Option<Unread>, EngineError>>, CommandError> {
     let admin = context.admin().await?;
     let (meta, clusters) = (admin.connectable_cluster(cluster).await?, admin.clusters().await?);
-    let client = context.cluster_admin(&admin, cluster, &meta)?;
+    let client = Endpoint::of(&admin, cluster, &meta)?.admin()?;
     let probe = Probe { client, timeout, deadline: Instant::now() + timeout * TIMEOUTS_PER_CLUSTER };
     run_blocking(move || {
         let id = probe.client.cluster_id(timeout).map_err(|error| CommandError::Other(error.to_string()))?;

@@ -47,7 +47,7 @@ pub(crate) async fn import(
     let registry = context.registry().await?;
     let admin = Admin::new(if is_plan { DryRun::over(registry.clone()) } else { registry.clone() });
     admin.check_format(format, cluster).await?;
-    let brokers = Brokers::connect(context, &admin, cluster, context.timeout()).await?;
+    let brokers = Brokers::connect(&admin, cluster, context.timeout()).await?;
     let listing = brokers.topics().await?;
     for pattern in patterns {
         if !listing.names.iter().chain(&listing.internal).any(|name| pattern.matches(name)) {

@@ -12,7 +12,7 @@ use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin, spi::BrokerGroup}
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    ops::backlog::stranded::clusters_of,
+    ops::{backlog::stranded::clusters_of, brokers::endpoint::Endpoint},
 };
 
 const CONCURRENT_REQUESTS: usize = 16;
@@ -112,7 +112,7 @@ impl ClusterGroups {
         admin: &Admin,
         cluster: &ClusterName,
     ) -> Result<(), CommandError> {
-        let (client, timeout) = (context.cluster_inspector(admin, cluster).await?, context.timeout());
+        let (client, timeout) = (Endpoint::read(admin, cluster).await?.inspector()?, context.timeout());
         let failed = |what: String, error| CommandError::Cluster { cluster: cluster.clone(), what, error };
         let unsupported = || CommandError::Other("the cluster does not list its groups".to_owned());
         let lister = Arc::clone(&client);

@@ -10,11 +10,14 @@ use zms_sdk::{Producer, Receipt, SendError, TopicName, Zms, admin::BrokerKind, p
 
 use super::{reader::LetterReader, source::Source};
 use crate::{
-    context::{Context, connect_cluster, run_blocking},
+    context::{Context, run_blocking},
     error::CommandError,
-    ops::backlog::failures::{
-        letter::{Letter, LetterId, Origin},
-        progress::{PAGE_SIZE, Progress},
+    ops::{
+        backlog::failures::{
+            letter::{Letter, LetterId, Origin},
+            progress::{PAGE_SIZE, Progress},
+        },
+        brokers::endpoint::Endpoint,
     },
     signal::Interrupt,
     text::plural,
@@ -92,7 +95,7 @@ pub(crate) async fn has_default_partitioner(
 pub(crate) async fn check_destination(context: &Context, topic: &TopicName) -> Result<i32, CommandError> {
     let admin = context.admin().await?;
     let entry = admin.topic(topic).await?;
-    let client = connect_cluster(&admin, &entry.cluster).await?;
+    let client = Endpoint::read(&admin, &entry.cluster).await?.admin()?;
     let (topic, cluster, timeout) = (topic.clone(), entry.cluster, context.timeout());
     run_blocking(move || match client.topic(&topic, timeout) {
         Ok(Some(found)) => Ok(found.partitions),

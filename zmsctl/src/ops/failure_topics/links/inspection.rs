@@ -14,14 +14,14 @@ use zms_sdk::{
 
 use super::Role;
 use crate::{
-    context::{Context, connect_cluster, run_blocking},
+    context::{Context, run_blocking},
     error::CommandError,
     ops::{
         backlog::failures::{
             letter,
             log_reader::{ClusterLog, LogReader},
         },
-        brokers::{Brokers, Connections},
+        brokers::{Brokers, Connections, endpoint::Endpoint},
         problem::Problem,
     },
 };
@@ -128,11 +128,12 @@ impl<'a> Inspection<'a> {
         cluster: &ClusterName,
     ) -> Result<Content, Problem> {
         let last = |log: &LogRange| LogRange { low: log.low.max(log.high - 1), high: log.high };
+        let endpoint = Endpoint::read(&self.admin, cluster).await?;
         let log = ClusterLog {
             topic: topic.clone(),
             ranges: self.logs(topic, cluster).await?.iter().map(last).collect(),
-            cluster: Arc::new(self.context.cluster_spec(&self.admin, cluster).await?),
-            admin: connect_cluster(&self.admin, cluster).await?,
+            admin: endpoint.admin()?,
+            cluster: endpoint.spec,
         };
         if log.is_empty() {
             return Ok(Content::Empty);

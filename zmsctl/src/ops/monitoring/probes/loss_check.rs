@@ -7,10 +7,7 @@ use zms_core::consumer::start_offset::unread_offsets;
 use zms_sdk::{ClusterName, Subscription, admin::Admin, spi::ClusterAdmin};
 
 use super::{POLL_INTERVAL, Probes, RunState, tracker::ConsumedOffsets};
-use crate::{
-    context::{connect_cluster, run_blocking},
-    error::CommandError,
-};
+use crate::{context::run_blocking, error::CommandError, ops::brokers::endpoint::Endpoint};
 
 pub(crate) struct LossCheck<'a> {
     admin: &'a Admin,
@@ -82,7 +79,7 @@ impl<'a> LossCheck<'a> {
             return Ok(Arc::clone(client));
         }
         let name = ClusterName::new(cluster)?;
-        let client = connect_cluster(self.admin, &name).await?;
+        let client = Endpoint::read(self.admin, &name).await?.admin()?;
         self.clients.insert(cluster.to_owned(), Arc::clone(&client));
         Ok(client)
     }

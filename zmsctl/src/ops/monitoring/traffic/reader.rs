@@ -16,9 +16,9 @@ use super::{
     read_state::{CatchUp, ReadState},
 };
 use crate::{
-    context::{Context, connect_cluster, run_blocking},
+    context::{Context, run_blocking},
     error::CommandError,
-    ops::{backlog::target::Kind, problem::Problem},
+    ops::{backlog::target::Kind, brokers::endpoint::Endpoint, problem::Problem},
     time::now_ms,
 };
 
@@ -170,7 +170,7 @@ async fn backlog_ends(
     since: i64,
     timeout: Duration,
 ) -> Result<BTreeMap<i32, i64>, CommandError> {
-    let client = connect_cluster(admin, &cluster).await?;
+    let client = Endpoint::read(admin, &cluster).await?.admin()?;
     run_blocking(move || {
         let first = client.offsets_for_times(&topic, since, timeout);
         let found = first.and_then(|first| Ok((first, client.log_ranges(&topic, timeout)?)));

@@ -19,10 +19,10 @@ use super::{
     step::{Change, Edit, Step},
 };
 use crate::{
-    context::{Context, has_engine},
+    context::Context,
     ops::{
         CONCURRENCY,
-        brokers::Brokers,
+        brokers::{Brokers, endpoint::has_engine},
         edits::alteration::{Alteration, Settings, is_same_config, is_unsupported},
         inventory::Inventory,
         problem::Problem,
@@ -154,7 +154,7 @@ impl Plan<'_> {
             if !has_engine(name, &admin.cluster(name).await?) {
                 return Ok::<_, Problem>(None);
             }
-            let brokers = Arc::new(Brokers::connect(context, admin, name, context.timeout()).await?);
+            let brokers = Arc::new(Brokers::connect(admin, name, context.timeout()).await?);
             Ok(Some(Connection { topics: brokers.topics().await?.names, brokers }))
         };
         let connections = join_all(needed.iter().map(&connect)).await;
