@@ -29,8 +29,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec
     let may_have_copies = |name: &&String| {
         let has_second_cluster =
             snapshot.topic(name).is_some_and(|it| it.standby.is_some() || it.gate.is_some());
-        !snapshot.migrations.contains_key(*name)
-            && (has_second_cluster || snapshot.idle_records.contains_key(*name))
+        !snapshot.is_migrating(*name) && (has_second_cluster || snapshot.record(name).is_some())
     };
     let topics =
         snapshot.scope.topics.iter().filter(may_have_copies).filter_map(|name| TopicName::new(name).ok());

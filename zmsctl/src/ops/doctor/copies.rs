@@ -18,7 +18,7 @@ use crate::{
 /// Other checks report a cluster or an entry that cannot be read.
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &Request) -> Vec<Finding> {
     let Ok(inventory) = &Inventory::new(context).await else { return Vec::new() };
-    let clusters = snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok()).filter(|name| {
+    let clusters = snapshot.clusters.names().filter_map(|name| ClusterName::new(name).ok()).filter(|name| {
         args.cluster.as_ref().is_none_or(|only| only == name)
             && snapshot.connectable_cluster(name.as_str()).is_some_and(|meta| has_engine(name, meta))
     });
@@ -27,7 +27,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
             args.topic.as_ref().is_none_or(|only| only == topic)
                 && snapshot.topic(topic.as_str()).is_some_and(|entry| !uses(entry, cluster.as_str()))
         };
-        let topics = snapshot.topics.keys().filter_map(|name| name.parse().ok()).filter(is_elsewhere);
+        let topics = snapshot.topics.names().filter_map(|name| name.parse().ok()).filter(is_elsewhere);
         on_cluster(inventory, &cluster, topics.collect()).await.unwrap_or_default()
     });
     join_all(checks).await.into_iter().flatten().collect()

@@ -21,7 +21,7 @@ const OTHERS: [&str; 3] = ["max.message.bytes", "message.timestamp.type", "min.i
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let Ok(inventory) = &Inventory::new(context).await else { return Vec::new() };
     let mut pools = BTreeMap::<String, Vec<ClusterName>>::new();
-    for name in snapshot.clusters.keys() {
+    for name in snapshot.clusters.names() {
         let pool = snapshot.connectable_cluster(name).and_then(|meta| meta.pool_settings().ok()?.pool);
         if let Some((pool, name)) = pool.zip(name.parse().ok()) {
             pools.entry(pool).or_default().push(name);

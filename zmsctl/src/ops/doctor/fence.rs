@@ -40,10 +40,10 @@ struct FormerTopic {
 
 /// Filters by `args` because the snapshot's scope holds only the clusters that routes name.
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &Request) -> Vec<Finding> {
-    let clusters = snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok());
+    let clusters = snapshot.clusters.names().filter_map(|name| ClusterName::new(name).ok());
     let clusters: Vec<_> =
         clusters.filter(|name| args.cluster.as_ref().is_none_or(|only| only == name)).collect();
-    let topics = snapshot.topics.keys().filter_map(|name| TopicName::new(name).ok());
+    let topics = snapshot.topics.names().filter_map(|name| TopicName::new(name).ok());
     let (mut findings, mut former) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
     for topic in topics.filter(|name| args.topic.as_ref().is_none_or(|only| only == name)) {
         // Other checks report unreadable nodes.

@@ -11,12 +11,12 @@ pub(super) async fn check(
     snapshot: &RegistrySnapshot,
 ) -> Result<Vec<Finding>, CommandError> {
     let migrator = &context.migrator().await?;
-    let has_moved = |name: &&String| {
+    let moved = snapshot.records().filter(|(name, record)| {
         snapshot.topic(name).is_some_and(|entry| entry.format() == Format::Properties)
-            && snapshot.idle_records[*name].to.is_some()
-    };
-    let topics: Vec<_> =
-        snapshot.idle_records.keys().filter(has_moved).filter_map(|name| TopicName::new(name).ok()).collect();
+            && !record.is_running()
+            && record.to.is_some()
+    });
+    let topics: Vec<_> = moved.filter_map(|(name, _)| TopicName::new(name).ok()).collect();
     let checks = stream::iter(topics).map(|topic| async move {
         let finding = |check: Check| {
             Finding::warning(format!("topic {topic}"), check.detail)

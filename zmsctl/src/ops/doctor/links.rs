@@ -31,7 +31,7 @@ pub(super) struct LinkedGroup<'a> {
 pub(super) async fn check(context: &Context, admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut groups = Vec::new();
-    let reads = snapshot.groups.keys().filter_map(|name| selected(name, snapshot));
+    let reads = snapshot.groups.names().filter_map(|name| selected(name, snapshot));
     let reads: Vec<_> = reads.map(|(name, entry)| read_links(admin, name, entry)).collect();
     for read in stream::iter(reads).buffered(CONCURRENCY).collect::<Vec<_>>().await {
         match read {
@@ -53,7 +53,7 @@ fn selected<'a>(name: &str, snapshot: &'a RegistrySnapshot) -> Option<(GroupName
     let entry = snapshot.group(name)?;
     let name = GroupName::new(name).ok()?;
     let is_reader = retry_topic::group_of(name.as_str()).is_some_and(|owner| {
-        snapshot.groups.contains_key(owner.as_str()) && entry.topic.as_str() == name.as_str()
+        snapshot.groups.has_node(owner.as_str()) && entry.topic.as_str() == name.as_str()
     });
     let has_topic_in_scope = Role::ALL.into_iter().any(|role| {
         let topic = role.topic_of(entry).cloned().or_else(|| default_topic(role, &name));
@@ -110,7 +110,7 @@ impl LinkCheck<'_> {
         let Subject { role, link, .. } = *subject;
         let topic = &link.topic;
         let Some(entry) = self.snapshot.topic(topic.as_str()) else {
-            let state = if self.snapshot.topics.contains_key(topic.as_str()) {
+            let state = if self.snapshot.topics.has_node(topic.as_str()) {
                 "has no readable entry"
             } else {
                 "is not in the registry"

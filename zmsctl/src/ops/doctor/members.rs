@@ -33,7 +33,7 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot, timeout: Duration) -> Vec<Finding> {
-    let clusters = snapshot.clusters.keys().map(|name| (name.as_str(), Mutex::default())).collect();
+    let clusters = snapshot.clusters.names().map(|name| (name.as_str(), Mutex::default())).collect();
     let comparison = Comparison { admin, snapshot, timeout, clusters };
     let groups = snapshot.scope.groups.iter().map(async |name| {
         let topics = snapshot.group_per_topic(name);

@@ -18,13 +18,13 @@ use zms_sdk::{
 
 use super::{
     finding::{Finding, kind_and_name},
-    snapshot::{Entries, RegistrySnapshot},
+    snapshot::RegistrySnapshot,
 };
-use crate::time;
+use crate::{ops::registry::snapshot::Entries, time};
 
 pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
-    if snapshot.clusters.is_empty() && snapshot.topics.is_empty() && snapshot.groups.is_empty() {
+    if snapshot.is_empty() {
         findings.push(
             Finding::warning("registry", "holds no cluster, no topic and no group")
                 .means("either nothing has been registered yet, or this is the wrong registry")
@@ -50,7 +50,8 @@ pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
         findings.extend(of_group);
         findings.extend(snapshot.group(name).and_then(|meta| split_group(name, meta, snapshot)));
     }
-    findings.extend(snapshot.migrations.iter().map(|(topic, record)| unfinished_migration(topic, record)));
+    let running = snapshot.records().filter(|(_, record)| record.is_running());
+    findings.extend(running.map(|(topic, record)| unfinished_migration(topic, record)));
     findings
 }
 
@@ -69,9 +70,9 @@ fn node<M>(
                 .action("delete the node manually and add the entry under another name"),
         );
     }
-    match entries.get(name)? {
-        Ok(Some(_)) => None,
-        Ok(None) => Some(
+    match entries.filled.get(name) {
+        Some(Ok(_)) => None,
+        None => Some(
             Finding::warning(&subject, "the node is empty")
                 .means("clients treat the entry as missing until its data is written")
                 .action(format!(
@@ -79,7 +80,7 @@ fn node<M>(
                     shell_quoted(name)
                 )),
         ),
-        Err(error) => Some(unreadable(&subject, kind, name, error)),
+        Some(Err(error)) => Some(unreadable(&subject, kind, name, error)),
     }
 }
 
@@ -152,7 +153,7 @@ fn topic(name: &str, meta: &TopicMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
 /// Reports a group whose topics stay on different clusters, as after the abort of one of their migrations.
 fn split_group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Option<Finding> {
     let views = meta.per_topic();
-    let is_migrating = views.iter().any(|view| snapshot.migrations.contains_key(view.topic.as_str()));
+    let is_migrating = views.iter().any(|view| snapshot.is_migrating(view.topic.as_str()));
     let other = views.iter().find(|view| view.cluster != meta.cluster).filter(|_| !is_migrating)?;
     let places: Vec<_> = views.iter().map(|view| format!("{} on {}", view.topic, view.cluster)).collect();
     let topics: Vec<_> = views.iter().map(|view| view.topic.as_str()).collect();
@@ -189,7 +190,7 @@ fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
     findings.extend(missing_cluster(&subject, "reads", &meta.cluster, snapshot));
     findings.extend(missing_gate(&subject, "group", meta.gate.as_ref(), snapshot));
     let bound = &meta.topic;
-    match (snapshot.topic(bound.as_str()), snapshot.topics.contains_key(bound.as_str())) {
+    match (snapshot.topic(bound.as_str()), snapshot.topics.has_node(bound.as_str())) {
         (None, false) => findings.push(
             Finding::error(&subject, format!("reads topic {bound}, which is not in the registry"))
                 .means("producers cannot resolve the topic; consumers read it on the group's cluster")
@@ -198,9 +199,7 @@ fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
                     meta.cluster
                 )),
         ),
-        (Some(topic), _)
-            if topic.cluster != meta.cluster && !snapshot.migrations.contains_key(bound.as_str()) =>
-        {
+        (Some(topic), _) if topic.cluster != meta.cluster && !snapshot.is_migrating(bound.as_str()) => {
             let (group_cluster, topic_cluster) = (&meta.cluster, &topic.cluster);
             findings.push(
                 Finding::error(
@@ -259,7 +258,7 @@ fn missing_cluster(
     cluster: &ClusterName,
     snapshot: &RegistrySnapshot,
 ) -> Option<Finding> {
-    if snapshot.clusters.contains_key(cluster.as_str()) {
+    if snapshot.clusters.has_node(cluster.as_str()) {
         return None;
     }
     Some(
@@ -276,7 +275,7 @@ fn missing_gate(
     snapshot: &RegistrySnapshot,
 ) -> Option<Finding> {
     let cluster = &gate?.cluster;
-    if snapshot.clusters.contains_key(cluster.as_str()) {
+    if snapshot.clusters.has_node(cluster.as_str()) {
         return None;
     }
     let (_, name) = kind_and_name(subject);

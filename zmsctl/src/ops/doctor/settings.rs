@@ -19,8 +19,8 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Result<
         "topic" => scope.topics.contains(name) && snapshot.topic(name).is_some(),
         _ => scope.groups.contains(name) && snapshot.group(name).is_some(),
     };
-    let mut clusters = snapshot.clusters.values().flatten().flatten();
-    let may_have_console = clusters.any(|cluster| cluster.format() == Format::Properties);
+    let mut clusters = snapshot.clusters.readable();
+    let may_have_console = clusters.any(|(_, cluster)| cluster.format() == Format::Properties);
     findings.extend(
         entries.iter().flatten().filter(is_checked).map(|entry| finding(entry, snapshot, may_have_console)),
     );

@@ -1,32 +1,37 @@
-//! A snapshot of the registry, which all checks share.
+//! Adds the scope of the checks to a snapshot of the registry.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+};
 
-use zms_core::{metadata::path, migration::MigrationRecord};
+use zms_core::migration::Record;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, ClusterMeta, Entry, GroupMeta, MetaError, TopicMeta},
+    admin::{Admin, AdminError, ClusterMeta, GroupMeta, MetaError, TopicMeta},
     spi::RegistryError,
 };
 
 use super::{Request, finding::Finding};
-use crate::{error::CommandError, ops::failure_topics::links::Role};
+use crate::{
+    error::CommandError,
+    ops::{failure_topics::links::Role, registry::snapshot::Snapshot},
+};
 
-/// Entries by name. An empty node is `Ok(None)`.
-pub(super) type Entries<M> = BTreeMap<String, Result<Option<M>, MetaError>>;
-
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct RegistrySnapshot {
-    pub(super) clusters: Entries<ClusterMeta>,
+    snapshot: Snapshot,
     /// Clusters that replace a secured one and have no `security.protocol`.
     pub(super) downgraded: BTreeSet<String>,
-    pub(super) topics: Entries<TopicMeta>,
-    pub(super) groups: Entries<GroupMeta>,
-    /// The running migrations, by topic.
-    pub(super) migrations: BTreeMap<String, MigrationRecord>,
-    /// The other migration records, by topic.
-    pub(super) idle_records: BTreeMap<String, MigrationRecord>,
     pub(super) scope: Scope,
+}
+
+impl Deref for RegistrySnapshot {
+    type Target = Snapshot;
+
+    fn deref(&self) -> &Snapshot {
+        &self.snapshot
+    }
 }
 
 /// The entries that `--cluster` and `--topic` select, or all of them.
@@ -44,29 +49,31 @@ fn reads_from(group: &GroupMeta, cluster: &str) -> bool {
 impl RegistrySnapshot {
     /// Reads the registry. Unreadable nodes become findings, and only an unreachable registry is an error.
     pub(super) async fn read(admin: &Admin, args: &Request) -> Result<(Self, Vec<Finding>), CommandError> {
-        let mut findings = Vec::new();
-        let mut snapshot = Self {
-            clusters: listed(path::CLUSTERS, admin.clusters().await, &mut findings)?,
-            topics: listed(path::TOPICS, admin.topics().await, &mut findings)?,
-            groups: listed(path::GROUPS, admin.group_entries().await, &mut findings)?,
-            ..Self::default()
-        };
+        let (snapshot, refusals) = Snapshot::read_permitted(admin.registry(), args.topic.as_ref()).await?;
+        let mut snapshot = Self { snapshot, downgraded: BTreeSet::new(), scope: Scope::default() };
         snapshot.scope = snapshot.select_scope(args)?;
-        for name in snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok()) {
+        for name in snapshot.snapshot.clusters.names().filter_map(|name| ClusterName::new(name).ok()) {
             match admin.connectable_cluster(&name).await {
                 Err(AdminError::Downgraded { cluster, .. }) => drop(snapshot.downgraded.insert(cluster)),
                 Err(error @ AdminError::Registry(_)) => return Err(error.into()),
                 _ => {}
             }
         }
-        snapshot.read_migrations(admin, &mut findings).await?;
+        let records = snapshot.scope.topics.iter().filter_map(|name| snapshot.migrations.filled.get(name));
+        let damaged = records.filter_map(|record| record.as_ref().err()).map(unreadable_record);
+        let findings = refusals.iter().map(|(path, error)| refused(path, error)).chain(damaged).collect();
         Ok((snapshot, findings))
+    }
+
+    /// Returns the migration records of the topics in the scope.
+    pub(super) fn records(&self) -> impl Iterator<Item = (&String, &Record)> {
+        self.scope.topics.iter().filter_map(|name| Some((name, self.record(name)?)))
     }
 
     /// Returns each topic that a group's entry names, with the command that sets it up.
     pub(super) fn linked_topics(&self) -> BTreeMap<TopicName, String> {
         let groups =
-            self.groups.keys().filter_map(|name| Some((GroupName::new(name).ok()?, self.group(name)?)));
+            self.groups.names().filter_map(|name| Some((GroupName::new(name).ok()?, self.group(name)?)));
         let links = groups.flat_map(|(name, group)| {
             Role::ALL
                 .map(|role| role.topic_of(group).map(|topic| (topic.clone(), role.command(&name, topic))))
@@ -76,7 +83,7 @@ impl RegistrySnapshot {
 
     /// Returns a cluster's entry if it is readable.
     pub(super) fn cluster(&self, name: &str) -> Option<&ClusterMeta> {
-        self.clusters.get(name)?.as_ref().ok()?.as_ref()
+        self.clusters.usable(name)
     }
 
     /// A cluster's entry, unless connecting would be a downgrade to plaintext, which the settings check reports.
@@ -86,12 +93,12 @@ impl RegistrySnapshot {
 
     /// Returns a topic's entry if it is readable.
     pub(super) fn topic(&self, name: &str) -> Option<&TopicMeta> {
-        self.topics.get(name)?.as_ref().ok()?.as_ref()
+        self.topics.usable(name)
     }
 
     /// Returns a group's entry if it is readable.
     pub(super) fn group(&self, name: &str) -> Option<&GroupMeta> {
-        self.groups.get(name)?.as_ref().ok()?.as_ref()
+        self.groups.usable(name)
     }
 
     /// Returns a group's entry as it applies to each of its topics, or nothing if it is unreadable.
@@ -103,8 +110,8 @@ impl RegistrySnapshot {
         let (cluster, topic) =
             (args.cluster.as_ref().map(ClusterName::as_str), args.topic.as_ref().map(TopicName::as_str));
         for (kind, name, is_known) in [
-            ("cluster", cluster, cluster.is_none_or(|name| self.clusters.contains_key(name))),
-            ("topic", topic, topic.is_none_or(|name| self.topics.contains_key(name))),
+            ("cluster", cluster, cluster.is_none_or(|name| self.clusters.has_node(name))),
+            ("topic", topic, topic.is_none_or(|name| self.topics.has_node(name))),
         ] {
             if !is_known {
                 let name = name.unwrap_or_default();
@@ -116,7 +123,7 @@ impl RegistrySnapshot {
             |name: &str| self.topic(name).zip(cluster).is_some_and(|(meta, cluster)| uses(meta, cluster));
         let is_topic =
             |name: &str| topic.is_none_or(|topic| topic == name) && (cluster.is_none() || on(name));
-        let topics: BTreeSet<String> = self.topics.keys().filter(|name| is_topic(name)).cloned().collect();
+        let topics: BTreeSet<String> = self.topics.names().filter(|name| is_topic(name)).cloned().collect();
 
         let is_all = cluster.is_none() && topic.is_none();
         let is_group = |name: &str| {
@@ -126,7 +133,7 @@ impl RegistrySnapshot {
                 || is_bound
                 || (topic.is_none() && cluster.is_some_and(|cluster| reads_from(meta, cluster)))
         };
-        let groups: BTreeSet<String> = self.groups.keys().filter(|name| is_group(name)).cloned().collect();
+        let groups: BTreeSet<String> = self.groups.names().filter(|name| is_group(name)).cloned().collect();
 
         let used = |name: &str| {
             topics.iter().filter_map(|topic| self.topic(topic)).any(|meta| uses(meta, name))
@@ -136,24 +143,8 @@ impl RegistrySnapshot {
             Some(cluster) => cluster == name,
             None => topic.is_none() || used(name),
         };
-        let clusters = self.clusters.keys().filter(|name| is_cluster(name)).cloned().collect();
+        let clusters = self.clusters.names().filter(|name| is_cluster(name)).cloned().collect();
         Ok(Scope { clusters, topics, groups })
-    }
-
-    async fn read_migrations(
-        &mut self,
-        admin: &Admin,
-        findings: &mut Vec<Finding>,
-    ) -> Result<(), CommandError> {
-        for name in self.scope.topics.clone() {
-            let Ok(topic) = TopicName::new(&name) else { continue };
-            let record = admin.migration(&topic).await;
-            if let Some(record) = or_finding(&path::migration(&topic), record, findings)?.flatten() {
-                let records = if record.is_running() { &mut self.migrations } else { &mut self.idle_records };
-                records.insert(name, record);
-            }
-        }
-        Ok(())
     }
 }
 
@@ -161,15 +152,6 @@ impl RegistrySnapshot {
 pub(super) fn uses(topic: &TopicMeta, cluster: &str) -> bool {
     let gate = topic.gate.as_ref().map(|gate| gate.cluster.as_str());
     topic.cluster.as_str() == cluster || gate == Some(cluster)
-}
-
-fn listed<M>(
-    path: &str,
-    entries: Result<Vec<Entry<M>>, AdminError>,
-    findings: &mut Vec<Finding>,
-) -> Result<Entries<M>, CommandError> {
-    let entries = or_finding(path, entries, findings)?.unwrap_or_default();
-    Ok(entries.into_iter().map(|entry| (entry.name, entry.meta)).collect())
 }
 
 /// Turns a failed read into a finding, unless the registry is unreachable.
@@ -186,22 +168,24 @@ pub(super) fn or_finding<T>(
             Err(error.into())
         }
         Err(AdminError::Unreadable(error)) => {
-            findings.push(
-                Finding::error("registry", error.to_string())
-                    .means("clients hold the topic's sends until the record can be read")
-                    .action("find out which tool wrote the node, and fix it manually"),
-            );
+            findings.push(unreadable_record(&error));
             Ok(None)
         }
         Err(error) => {
-            findings.push(
-                Finding::error("registry", format!("{path} cannot be read: {error}"))
-                    .means(
-                        "its contents were not checked, and clients with this identity cannot read it either",
-                    )
-                    .action("authenticate with --zk-auth, or grant read permission in the node's ACL"),
-            );
+            findings.push(refused(path, &error));
             Ok(None)
         }
     }
+}
+
+fn unreadable_record(error: &MetaError) -> Finding {
+    Finding::error("registry", error.to_string())
+        .means("clients hold the topic's sends until the record can be read")
+        .action("find out which tool wrote the node, and fix it manually")
+}
+
+fn refused(path: &str, error: &AdminError) -> Finding {
+    Finding::error("registry", format!("{path} cannot be read: {error}"))
+        .means("its contents were not checked, and clients with this identity cannot read it either")
+        .action("authenticate with --zk-auth, or grant read permission in the node's ACL")
 }

@@ -26,11 +26,13 @@ pub(super) async fn check(
         snapshot.scope.clusters.contains(cluster.as_str()) && !responding.contains(cluster)
     };
     let (mut findings, mut pairs, mut count) = (Vec::new(), Vec::new(), 0);
-    for (name, entry) in snapshot.topics.iter().filter(|(name, _)| snapshot.scope.topics.contains(*name)) {
-        let (Ok(topic), Ok(Some(entry))) = (TopicName::new(name), entry) else { continue };
+    for (name, entry) in
+        snapshot.topics.filled.iter().filter(|(name, _)| snapshot.scope.topics.contains(*name))
+    {
+        let (Ok(topic), Ok(entry)) = (TopicName::new(name), entry) else { continue };
         let Some(configured) = &entry.standby else { continue };
         count += 1;
-        if snapshot.migrations.contains_key(name) {
+        if snapshot.is_migrating(name) {
             continue;
         }
         let subject = format!("topic {name}");
@@ -54,7 +56,7 @@ pub(super) async fn check(
                     .action(format!("to fail back: zmsctl topic migrate {name} --to {standby}")),
             );
         }
-        if !snapshot.clusters.contains_key(standby.as_str()) {
+        if !snapshot.clusters.has_node(standby.as_str()) {
             findings.push(
                 Finding::error(subject, format!("its standby, cluster {standby}, is not in the registry"))
                     .means(NO_FAILOVER)

@@ -14,11 +14,11 @@ use crate::{
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &Request) -> Vec<Finding> {
     let clusters: BTreeSet<_> = match &args.cluster {
         Some(cluster) => [cluster.clone()].into(),
-        None => snapshot.clusters.keys().filter_map(|name| ClusterName::new(name).ok()).collect(),
+        None => snapshot.clusters.names().filter_map(|name| ClusterName::new(name).ok()).collect(),
     };
     let groups = snapshot
         .groups
-        .keys()
+        .names()
         .flat_map(|name| snapshot.group_per_topic(name).into_iter().map(move |group| (name, group)));
     let groups = groups.filter(|(_, group)| args.topic.as_ref().is_none_or(|only| *only == group.topic));
     let queries = groups.filter_map(|(name, group)| {

@@ -1,8 +1,8 @@
 //! Reads every entry and migration record of the registry.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use zms_core::{
     metadata::path,
     migration::{Record, failover},
@@ -16,6 +16,7 @@ use zms_sdk::{
 use super::migration_nodes::MigrationNodes;
 use crate::ops::{CONCURRENCY, problem::Problem};
 
+#[derive(Debug)]
 pub(crate) struct Snapshot {
     pub(crate) migrations: Entries<MigrationNodes>,
     pub(crate) clusters: Entries<ClusterMeta>,
@@ -23,31 +24,69 @@ pub(crate) struct Snapshot {
     pub(crate) groups: Entries<GroupMeta>,
 }
 
-/// The entries of one kind by name, without empty nodes.
-pub(crate) struct Entries<M>(pub(crate) BTreeMap<String, Result<M, MetaError>>);
+/// The entries of one kind, by name.
+#[derive(Debug, Clone)]
+pub(crate) struct Entries<M> {
+    pub(crate) filled: BTreeMap<String, Result<M, MetaError>>,
+    /// The nodes without data, which clients treat as missing.
+    empty: BTreeSet<String>,
+}
+
+/// The paths that the registry has refused to read, each with its error.
+pub(crate) type Refusals = Vec<(String, AdminError)>;
 
 impl Snapshot {
-    /// Reads the records first, as clients do, so that no route is older than its record.
+    /// Fails unless every node can be read.
     pub(crate) async fn read(registry: &SharedRegistry) -> Result<Self, AdminError> {
-        let names = registry.children(path::MIGRATIONS).await?.unwrap_or_default();
-        let migrations = stream::iter(names).map(|name| async move {
-            let meta = MigrationNodes::read(&**registry, &format!("{}/{name}", path::MIGRATIONS)).await?;
-            Ok::<_, RegistryError>(Entry { name, meta })
+        let (snapshot, refusals) = Self::read_permitted(registry, None).await?;
+        refusals.into_iter().next().map_or(Ok(snapshot), |(_, error)| Err(error))
+    }
+
+    /// Fails only if the registry is unreachable. With `only`, it reads no other topic's migrations.
+    ///
+    /// It reads the records first, as clients do, so that no route is older than its record.
+    pub(crate) async fn read_permitted(
+        registry: &SharedRegistry,
+        only: Option<&TopicName>,
+    ) -> Result<(Self, Refusals), AdminError> {
+        let mut refusals = Refusals::new();
+        let names = registry.children(path::MIGRATIONS).await.map_err(AdminError::from);
+        let mut names = permitted(path::MIGRATIONS, names, &mut refusals)?.flatten().unwrap_or_default();
+        names.retain(|name| only.is_none_or(|only| only.as_str() == name));
+        let reads = stream::iter(names).map(|name| async move {
+            let path = format!("{}/{name}", path::MIGRATIONS);
+            (MigrationNodes::read(&**registry, &path).await, path, name)
         });
-        let migrations: Vec<_> = migrations.buffered(CONCURRENCY).try_collect().await?;
+        let mut reads = reads.buffered(CONCURRENCY);
+        let mut migrations = Vec::new();
+        while let Some((read, path, name)) = reads.next().await {
+            let meta = permitted(&path, read.map_err(AdminError::from), &mut refusals)?;
+            migrations.extend(meta.map(|meta| Entry { name, meta }));
+        }
         let admin = Admin::new(registry.clone());
         let (clusters, topics, groups) =
-            tokio::try_join!(admin.clusters(), admin.topics(), admin.group_entries())?;
-        Ok(Self {
+            tokio::join!(admin.clusters(), admin.topics(), admin.group_entries());
+        let snapshot = Self {
             migrations: migrations.into(),
-            clusters: clusters.into(),
-            topics: topics.into(),
-            groups: groups.into(),
-        })
+            clusters: permitted(path::CLUSTERS, clusters, &mut refusals)?.unwrap_or_default().into(),
+            topics: permitted(path::TOPICS, topics, &mut refusals)?.unwrap_or_default().into(),
+            groups: permitted(path::GROUPS, groups, &mut refusals)?.unwrap_or_default().into(),
+        };
+        Ok((snapshot, refusals))
+    }
+
+    /// Returns whether the registry has no cluster, topic or group.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.clusters.filled.is_empty() && self.topics.filled.is_empty() && self.groups.filled.is_empty()
+    }
+
+    /// Returns whether the topic is migrating or growing.
+    pub(crate) fn is_migrating(&self, topic: impl AsRef<str>) -> bool {
+        self.record(topic).is_some_and(Record::is_running)
     }
 
     pub(crate) fn record(&self, topic: impl AsRef<str>) -> Option<&Record> {
-        self.migrations.get(topic).ok().flatten().map(|nodes| &nodes.record)
+        self.migrations.usable(topic).map(|nodes| &nodes.record)
     }
 
     /// Returns the cluster that a topic would fail over to.
@@ -72,23 +111,63 @@ impl Snapshot {
     }
 }
 
+/// Moves the error of a read into `refusals`, unless the registry is unreachable.
+fn permitted<T>(
+    path: &str,
+    result: Result<T, AdminError>,
+    refusals: &mut Refusals,
+) -> Result<Option<T>, AdminError> {
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(error @ AdminError::Registry(RegistryError::Unavailable { .. } | RegistryError::Closed)) => {
+            Err(error)
+        }
+        Err(error) => {
+            refusals.push((path.to_owned(), error));
+            Ok(None)
+        }
+    }
+}
+
 impl<M> Entries<M> {
+    /// Returns the names of all nodes, including the empty ones.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &String> {
+        self.filled.keys().chain(&self.empty)
+    }
+
+    /// Returns whether the node exists, even if it is empty.
+    pub(crate) fn has_node(&self, name: &str) -> bool {
+        self.contains(name) || self.empty.contains(name)
+    }
+
+    /// Returns an entry if it is readable.
+    pub(crate) fn usable(&self, name: impl AsRef<str>) -> Option<&M> {
+        self.filled.get(name.as_ref())?.as_ref().ok()
+    }
+
     pub(crate) fn get(&self, name: impl AsRef<str>) -> Result<Option<&M>, Problem> {
-        let entry = self.0.get(name.as_ref()).map(Result::as_ref).transpose();
+        let entry = self.filled.get(name.as_ref()).map(Result::as_ref).transpose();
         entry.map_err(|error| AdminError::Unreadable(error.clone()).into())
     }
 
     pub(crate) fn contains(&self, name: impl AsRef<str>) -> bool {
-        self.0.contains_key(name.as_ref())
+        self.filled.contains_key(name.as_ref())
     }
 
     pub(crate) fn readable(&self) -> impl Iterator<Item = (&str, &M)> {
-        self.0.iter().filter_map(|(name, meta)| Some((name.as_str(), meta.as_ref().ok()?)))
+        self.filled.iter().filter_map(|(name, meta)| Some((name.as_str(), meta.as_ref().ok()?)))
     }
 }
 
 impl<M> From<Vec<Entry<M>>> for Entries<M> {
     fn from(entries: Vec<Entry<M>>) -> Self {
-        Self(entries.into_iter().filter_map(|entry| Some((entry.name, entry.meta.transpose()?))).collect())
+        let (mut filled, mut empty) = (BTreeMap::new(), BTreeSet::new());
+        for Entry { name, meta } in entries {
+            match meta.transpose() {
+                Some(meta) => drop(filled.insert(name, meta)),
+                None => drop(empty.insert(name)),
+            }
+        }
+        Self { filled, empty }
     }
 }

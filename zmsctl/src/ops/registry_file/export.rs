@@ -41,7 +41,7 @@ pub(crate) struct Exported {
 pub(crate) async fn export(context: &Context) -> Result<Exported, CommandError> {
     let registry = context.registry().await?;
     let snapshot = Snapshot::read(&registry).await?;
-    if snapshot.clusters.0.is_empty() && snapshot.topics.0.is_empty() && snapshot.groups.0.is_empty() {
+    if snapshot.is_empty() {
         return Err(CommandError::Missing(format!(
             "the registry at {} has no entries, so nothing was exported; check the chroot of --zk",
             context.registry_name()
@@ -53,8 +53,8 @@ pub(crate) async fn export(context: &Context) -> Result<Exported, CommandError> 
         unreadable: Vec::new(),
     };
     export.section("clusters", path::CLUSTERS, &snapshot.clusters, fields::of_cluster);
-    let mut topics = Entries(snapshot.topics.0.clone());
-    for (name, entry) in &mut topics.0 {
+    let mut topics = snapshot.topics.clone();
+    for (name, entry) in &mut topics.filled {
         if let Ok(entry) = entry {
             entry.standby = snapshot.standby_of(name, entry).or(entry.standby.take());
         }
@@ -95,7 +95,7 @@ impl Export {
         fields: fn(&str, &M) -> Fields,
     ) {
         self.value[section] = json!({});
-        for (name, entry) in &entries.0 {
+        for (name, entry) in &entries.filled {
             let path = format!("{parent}/{name}");
             match entry {
                 Ok(meta) => self.add(section, name, fields(&path, meta)),
