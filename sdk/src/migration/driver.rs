@@ -33,6 +33,7 @@ use super::{
     options::{MigrationOptions, PreflightScope},
     pause_timer::PauseTimer,
     preflight::{DrainCache, PreflightGate, recheck_java_entries},
+    presence::{self, Presence, Subject},
     progress::{MigrationProgress, delays, pauses_producers, warnings},
     queries::{action_ended, look_up},
     reader::{Pause, Reader},
@@ -62,6 +63,8 @@ pub(super) struct Driver {
     topic: TopicName,
     coordinator: Coordinator,
     progress: watch::Sender<MigrationProgress>,
+    /// `None` until the checks have passed, so that a refused command does not pose as the coordinator.
+    presence: watch::Sender<Option<Presence>>,
     wake: Arc<ChangeSignal>,
     gate: Option<PreflightGate>,
     pause_permit: Option<OwnedSemaphorePermit>,
@@ -106,6 +109,7 @@ impl Driver {
             consumers: ConsumerObserver::new(coordinator.permits().source_is_dead),
             coordinator,
             progress,
+            presence: watch::Sender::new(None),
             wake,
             gate: None,
             pause_permit: None,
@@ -141,9 +145,12 @@ impl Driver {
         let topic = self.topic.clone();
         let notices = Box::pin(late_java::keep_notifying(&shared, &topic, self.notifies_java.subscribe()));
         let hand_over = Box::pin(upkeep::after_cutover(&shared, &topic, self.cutover.subscribe()));
+        let presence = self.presence.subscribe();
+        let presence = Box::pin(presence::keep(&shared.registry, Subject::Migration(&topic), presence));
         let report = tokio::select! {
             biased;
             report = self.run() => report,
+            never = presence => match never {},
             never = notices => match never {},
             never = hand_over => match never {},
         };
@@ -201,6 +208,7 @@ impl Driver {
         } else if state.migration().is_some_and(|record| record.history_copy().is_some()) {
             self.recheck_target(&state).await?;
         }
+        self.presence.send_replace(Some(self.shared.presence.clone()));
         let mut copier = copy::CopyDriver::new(Arc::clone(&self.shared), &self.topic);
         loop {
             let step = self.coordinator.step(self.shared.now(), &state);

@@ -86,6 +86,8 @@ mod options;
 mod ownership;
 mod pause_timer;
 mod preflight;
+#[doc(hidden)]
+pub mod presence;
 mod progress;
 mod queries;
 mod reader;

@@ -10,6 +10,7 @@ use super::{
     copy::CopyLimits,
     groups::Groups,
     inventory::ScanCache,
+    presence::Presence,
 };
 use crate::{engine::Engines, registry::port::SharedRegistry, util::clock::unix_ms};
 
@@ -30,6 +31,7 @@ pub(super) struct Shared {
     pub(super) settings: CoordinatorConfig,
     /// How long a check or a status waits for one fact from the brokers.
     pub(super) wait: Duration,
+    pub(super) presence: Presence,
     begun: Instant,
 }
 
@@ -44,6 +46,7 @@ impl Shared {
             copies: Arc::new(CopyLimits::new()),
             settings,
             wait: QUERY_TIMEOUT,
+            presence: Presence::of_program(),
             begun: Instant::now(),
         }
     }
