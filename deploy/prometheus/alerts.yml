@@ -92,6 +92,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The migration of {{ $labels.topic }} stays in the phase {{ $labels.phase }}."
+      - alert: ZmsMigrationUnattended
+        expr: max by (topic) (zmsctl_migration_coordinators) == 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "No coordinator is running the migration of {{ $labels.topic }}, so it does not advance."
       - alert: ZmsDataStale
         expr: min by (source) (zmsctl_source_stale) == 1
         for: 30m

@@ -194,6 +194,19 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'zmsctl_migration_coordinators{topic="orders"}'
+        values: 1 1 0x5
+    alert_rule_test:
+      - { eval_time: 3m, alertname: ZmsMigrationUnattended }
+      - eval_time: 5m
+        alertname: ZmsMigrationUnattended
+        exp_alerts:
+          - exp_labels: { severity: warning, topic: orders }
+            exp_annotations:
+              summary: "No coordinator is running the migration of orders, so it does not advance."
+
+  - interval: 1m
+    input_series:
       - series: 'zmsctl_source_stale{source="traffic"}'
         values: 1x40
     alert_rule_test:

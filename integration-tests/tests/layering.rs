@@ -67,8 +67,8 @@ const ZMSCTL: Rules = Rules {
     layers: &[
         Layers {
             parent: "",
-            children: "suggest cli commands foreground listing java_entries args output ops context signal pattern time \
-                   wrap text error exit",
+            children: "suggest cli commands foreground listing java_entries args output ops context \
+                   command_line signal pattern time wrap text error exit",
         },
         Layers {
             parent: "ops",

@@ -13,7 +13,7 @@ use zms_sdk::{
     spi::SharedRegistry,
 };
 
-use crate::{error::CommandError, time::parse_duration};
+use crate::{command_line, error::CommandError, time::parse_duration};
 
 /// The instance name in registrations and broker logs.
 const INSTANCE: &str = "zmsctl";
@@ -141,7 +141,9 @@ impl Context {
     }
 
     pub(crate) async fn migrator_with(&self, config: CoordinatorConfig) -> Result<Migrator, CommandError> {
-        Ok(Migrator::with(self.registry().await?, config).waiting(self.timeout))
+        Ok(Migrator::with(self.registry().await?, config)
+            .waiting(self.timeout)
+            .run_by(&command_line::current()))
     }
 
     /// Reads the end offsets that the topic's past migrations recorded.

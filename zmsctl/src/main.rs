@@ -12,6 +12,7 @@
 
 mod args;
 mod cli;
+mod command_line;
 mod commands;
 #[cfg(test)]
 mod compatibility;

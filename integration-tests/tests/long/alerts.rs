@@ -95,12 +95,13 @@ fn every_alert_on_serve_and_on_a_service_fires() {
     alerts
         .follow(&["ZmsClusterNearlyFull"], "", || fixture.done("cluster set a --pool main --max-replicas 2"));
     alerts.follow(&["ZmsTopicUnprotected"], "", || fixture.done("topic set $T --standby b"));
-    alerts.follow(&["ZmsMigrationStuck"], "phase='drain'", || {
+    let mut coordinator = alerts.follow(&["ZmsMigrationStuck"], "phase='drain'", || {
         fixture.done("topic create $T-stuck --cluster a --partitions 1 --register");
         fixture.done("group add $T-stuck --topic $T-stuck");
         fixture.done("produce $T-stuck unread");
         fixture.background("topic migrate $T-stuck --to b")
     });
+    alerts.follow(&["ZmsMigrationUnattended"], "", || coordinator.kill());
     let of_outage = ["ZmsClusterDown", "ZmsFailoverStuck", "ZmsRetriesUnknown", "ZmsDoctorErrors"];
     alerts.follow(&of_outage, "", || source.kill());
     alerts.follow(&["ZmsRegistryDown", "ZmsNoController"], "", || zookeeper.cut());

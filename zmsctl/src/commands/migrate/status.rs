@@ -3,9 +3,11 @@
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
+    admin::AdminError,
     migration::{
         Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase, Warning,
         failure_topics::Selection,
+        presence::{Presences, Subject},
     },
 };
 
@@ -13,13 +15,14 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     foreground::{failure_topics::inspection, plain_groups},
-    ops::migration::{messages::rollback_command, progress},
+    ops::migration::{coordinators::Coordinators, messages::rollback_command, progress},
     output::view::{View, table},
     text::{first_few, plural, sanitize},
     time::utc,
 };
 
-const RUNNING: &[&str] = &["topic", "from", "to", "mode", "phase", "startedAt", "begunBy", "waitsFor"];
+const RUNNING: &[&str] =
+    &["topic", "from", "to", "mode", "phase", "startedAt", "begunBy", "coordinator", "waitsFor"];
 const PAST: &[&str] = &["endedAt", "from", "to", "outcome", "id", "mode", "begunBy", "delayedBy"];
 const CLIENTS: &[&str] = &["client", "role", "status"];
 
@@ -27,9 +30,12 @@ const CLIENTS: &[&str] = &["client", "role", "status"];
 pub(crate) async fn all(context: &Context) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
     let running = migrator.running().await?;
-    let row = |progress| {
-        let mut row = value(progress);
+    let presences = Presences::read(&context.registry().await?, None).await.map_err(AdminError::from)?;
+    let row = |progress: &MigrationProgress| {
+        let coordinators = Coordinators::of(&presences, Subject::Migration(&progress.topic));
+        let mut row = value(progress, &coordinators);
         if context.output() == Output::Table {
+            row["coordinator"] = json!(coordinators.brief());
             row["waitsFor"] = json!(short_blockers(progress));
         }
         row
@@ -73,7 +79,12 @@ async fn own(context: &Context, migrator: &Migrator, topic: &TopicName) -> Resul
             failure: None,
         });
     };
-    Ok(View::Report { value: value(&progress), text: text(&progress), failure: None })
+    let coordinators = Coordinators::read(&context.registry().await?, topic).await?;
+    Ok(View::Report {
+        value: value(&progress, &coordinators),
+        text: text(&progress, &coordinators),
+        failure: None,
+    })
 }
 
 /// Lists the outcomes of a topic's recent migrations and partition increases.
@@ -111,13 +122,14 @@ pub(crate) async fn history(context: &Context, topic: &TopicName) -> Result<View
     Ok(View::Many { columns: PAST, rows: rows.into_iter().map(|(_, row)| row).collect() })
 }
 
-fn value(progress: &MigrationProgress) -> Value {
+fn value(progress: &MigrationProgress, coordinators: &Coordinators) -> Value {
     let mut value = progress::value(progress);
+    value["coordinators"] = json!(coordinators);
     value["startedAt"] = json!(utc(progress.started_at_ms));
     value
 }
 
-fn text(progress: &MigrationProgress) -> String {
+fn text(progress: &MigrationProgress, coordinators: &Coordinators) -> String {
     let mut text = progress::lines(progress).join("\n") + "\n";
     if progress.phase == Phase::Idle {
         return text + &format!("zmsctl migrate history {} lists its past migrations\n", progress.topic);
@@ -133,7 +145,10 @@ fn text(progress: &MigrationProgress) -> String {
     }
     let (started, by) = (utc(progress.started_at_ms), sanitize(&progress.begun_by));
     let (topic, rollback) = (&progress.topic, rollback_command(progress));
-    text + &format!(
-        "started {started} by {by}\nresume:   zmsctl migrate resume {topic}\nrollback: {rollback}\n"
-    )
+    let resume = if coordinators.is_empty() {
+        format!(", so it does not advance\nresume:   zmsctl migrate resume {topic}")
+    } else {
+        String::new()
+    };
+    text + &format!("started {started} by {by}\n{}{resume}\nrollback: {rollback}\n", coordinators.describe())
 }

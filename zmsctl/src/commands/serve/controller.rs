@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use tokio::sync::watch;
 use zms_sdk::{
-    migration::{Controller, ControllerOptions, ControllerStatus, FailoverPolicy},
+    migration::{Controller, ControllerOptions, ControllerStatus, FailoverPolicy, presence::HOST_NAME},
     spi::SharedRegistry,
 };
 
@@ -38,7 +38,7 @@ impl ControllerArgs {
         let mut policy = FailoverPolicy::default();
         (policy.down_after, policy.cool_down) = (self.down_after, self.cool_down);
         policy.failback_after = self.failback_after;
-        let host = tokio::task::spawn_blocking(host_name).await.unwrap_or_default();
+        let host = tokio::task::spawn_blocking(|| HOST_NAME.clone()).await.unwrap_or_default();
         let options =
             ControllerOptions::new(host.as_deref().unwrap_or("zmsctl")).policy(policy).dry_run(self.dry_run);
         if self.dry_run {
@@ -57,10 +57,4 @@ fn parse_cool_down(text: &str) -> Result<Duration, String> {
     zms_core::metadata::input::duration(text)
         .filter(Duration::is_zero)
         .map_or_else(|| parse_duration(text), Ok)
-}
-
-fn host_name() -> Option<String> {
-    let name =
-        std::fs::read_to_string("/proc/sys/kernel/hostname").or_else(|_| std::env::var("HOSTNAME")).ok()?;
-    Some(name.trim().to_owned()).filter(|name| !name.is_empty())
 }

@@ -22,6 +22,7 @@ use crate::{
         plan::Plan,
         together::Together,
     },
+    ops::migration::coordinators::Coordinators,
     output::{print::note, view::View},
     signal::Interrupt,
 };
@@ -71,9 +72,23 @@ impl MigrateArgs {
         }
         let run = Box::pin(self.start_or_resume(context, &migrator, selection));
         let monitored = monitor_all(&self.name, run, interrupt, Expected::Migrated, context.output());
-        let (report, others) = Box::pin(monitored).await?;
+        let (report, others) = match Box::pin(monitored).await {
+            Err(CommandError::Refused(reason)) => return Err(self.refusal(context, reason).await),
+            result => result?,
+        };
         let report = crate::foreground::fence::add_to_report(context, &self.name, report).await;
         Ok(others.add_to_report(context, &self.name, report).await)
+    }
+
+    /// Names the colleague whose migration is in the way.
+    async fn refusal(&self, context: &Context, reason: String) -> CommandError {
+        let others = async { Coordinators::read(&context.registry().await.ok()?, &self.name).await.ok() };
+        let mut others = others.await.unwrap_or_default();
+        others.0.retain(|process| !process.is_this_process());
+        if others.is_empty() {
+            return CommandError::Refused(reason);
+        }
+        CommandError::Refused(format!("{reason}\n  ask first, because it is {}", others.describe()))
     }
 
     fn names(&self) -> Vec<TopicName> {

@@ -26,6 +26,7 @@ mod spelling;
 mod standby;
 mod topic;
 mod uncommitted;
+mod unfinished;
 mod unread;
 
 use zms_sdk::{ClusterName, TopicName};
@@ -50,6 +51,7 @@ impl Request {
         let (snapshot, mut findings) = RegistrySnapshot::read(&admin, self).await?;
         findings.extend(java_entries::check(&admin, &snapshot).await);
         findings.extend(registry::check(&snapshot));
+        findings.extend(unfinished::check(&admin, &snapshot).await?);
         findings.extend(spelling::check(&snapshot));
         findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
         findings.extend(settings::check(&admin, &snapshot).await?);

@@ -2,12 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::{
-    metadata::{
-        name::shell_quoted,
-        property::{self, Scope as Settings},
-    },
-    migration::{MigrationRecord, Mode, Phase},
+use zms_core::metadata::{
+    name::shell_quoted,
+    property::{self, Scope as Settings},
 };
 use zms_sdk::{
     ClusterName, GroupName, NameError, TopicName,
@@ -20,7 +17,7 @@ use super::{
     finding::{Finding, kind_and_name},
     snapshot::RegistrySnapshot,
 };
-use crate::{ops::registry::snapshot::Entries, time};
+use crate::ops::registry::snapshot::Entries;
 
 pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -50,8 +47,6 @@ pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
         findings.extend(of_group);
         findings.extend(snapshot.group(name).and_then(|meta| split_group(name, meta, snapshot)));
     }
-    let running = snapshot.records().filter(|(_, record)| record.is_running());
-    findings.extend(running.map(|(topic, record)| unfinished_migration(topic, record)));
     findings
 }
 
@@ -306,26 +301,4 @@ fn dropped(subject: &str, kind: &str, scope: Settings, settings: &BTreeMap<Strin
             .action(format!("`zmsctl {kind} set {} {flag} {}`", shell_quoted(name), dropped.name))
     };
     dropped.into_iter().map(finding).collect()
-}
-
-/// The registry does not record whether a command is running a migration, so every unfinished one is a warning.
-fn unfinished_migration(topic: &str, record: &MigrationRecord) -> Finding {
-    let started = match record.started_at_ms {
-        0 => "at an unknown time".to_owned(),
-        started => format!("{} ago", time::since(started)),
-    };
-    let what = if record.mode.is_grow() { "partition increase" } else { "migration" };
-    let found = format!("has an unfinished {what} in phase {}, started {started}", record.phase);
-    let meaning = if record.mode == Mode::Forced && record.phase == Phase::Closing {
-        "the topic is on its new cluster; unread messages on the old one wait until it is back, and a controller or a command \
-         then ends the migration"
-    } else {
-        "a migration advances only while a command or a controller runs it; until it ends, groups may not receive new messages"
-    };
-    Finding::warning(format!("topic {topic}"), found)
-        .means(meaning)
-        .action(format!(
-            "`zmsctl migrate resume {topic}`, which is safe even if another command is running it; `zmsctl migrate status \
-             {topic}` shows what it waits for"
-        ))
 }

@@ -23,6 +23,7 @@ use crate::{
     ops::{
         backlog::failures::Unhandled,
         doctor::finding::Merged,
+        migration::coordinators::Coordinators,
         monitoring::traffic::rows::{GroupRow, TopicRow},
         placement::LoadRow,
         registry::clients::ClientRow,
@@ -132,6 +133,7 @@ pub(crate) struct MigrationRow {
     pub(crate) description: String,
     pub(crate) started_at_ms: Option<u64>,
     pub(crate) begun_by: Option<String>,
+    pub(crate) coordinators: Coordinators,
 }
 
 impl MigrationRow {

@@ -97,6 +97,13 @@ pub(super) fn render(store: &Store) -> String {
                 1,
             );
         }
+        let mut gauge = out.gauge("migration_coordinators", "The processes that run a migration.");
+        for row in store.migrations.get().iter() {
+            gauge.sample(
+                &[("topic", &row.topic)],
+                u32::try_from(row.coordinators.0.len()).unwrap_or(u32::MAX),
+            );
+        }
     }
     if is_current("plainGroups") {
         plain_groups(&mut out, &store.plain_groups.get());

@@ -43,6 +43,8 @@
  * @typedef {Record<'role' | 'of' | 'moves', string> & Record<'ip' | 'instance' | 'version' | 'started', string | null>} Client
  * @typedef {Record<'severity' | 'subject' | 'found' | 'meaning' | 'action', string> & { subjects: string[] }} Finding
  *
+ * @typedef {{ user: string | null, host: string | null, command: string }} Coordinator
+ *
  * @typedef {object} Migration
  * @property {string} topic
  * @property {string | null} from
@@ -50,6 +52,7 @@
  * @property {string | null} mode
  * @property {string} phase
  * @property {string[] | null} phases
+ * @property {Coordinator[]} coordinators
  * @property {string} description
  * @property {number | null} startedAtMs
  * @property {string | null} begunBy

@@ -4,7 +4,7 @@ import { sparkline } from './chart.js';
 import { entryLink, html } from './dom.js';
 import { badge, clusterLink, date, duration, number, prose } from './format.js';
 
-/** @import { Client, Figure, Finding, Finished, Group, Lag, Migration, Status, Topic, Traffic } from './api.js' */
+/** @import { Client, Coordinator, Figure, Finding, Finished, Group, Lag, Migration, Status, Topic, Traffic } from './api.js' */
 /** @import { Child } from './dom.js' */
 
 /**
@@ -150,6 +150,15 @@ export function table(columns, rows, status, sorting) {
   return html('div', { class: 'scroll' }, content);
 }
 
+/** Says who runs a migration or a drain, or which command continues it. @type {(all: Coordinator[], resume: string) => Element} */
+export function coordinators(all, resume) {
+  if (all.length === 0) {
+    return html('p', { class: 'owner' }, badge('no coordinator', 'bad'), prose(` To continue it: \`${resume}\``));
+  }
+  const names = all.map(({ user, host, command }) => `${user ?? '?'} on ${host ?? '?'}, with \`${command}\``);
+  return html('p', { class: 'owner' }, prose(`Run by ${names.join(', and by ')}`));
+}
+
 /** @type {(row: Migration, status: Status) => Element} */
 export function migration(row, status) {
   const phases = (row.phases ?? [row.phase]).map((phase) =>
@@ -175,6 +184,7 @@ export function migration(row, status) {
       html('ol', { class: 'phases', 'aria-label': 'Phases' }, phases),
     ),
     html('p', {}, row.description),
+    coordinators(row.coordinators, `zmsctl migrate resume ${row.topic}`),
     (row.waitsFor ?? []).map((text) => html('p', { class: 'blocker' }, html('b', {}, 'Waiting: '), prose(text))),
     html('small', {}, [...(row.progress ?? []), started, checked].filter(Boolean).join(' · ')),
   );

@@ -11,14 +11,17 @@ use zms_core::{metadata::path, migration::MigrationRecord};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
-    migration::{MigrationProgress, Migrator},
+    migration::{
+        MigrationProgress, Migrator,
+        presence::{Presences, Subject},
+    },
 };
 
 use super::{Collectors, Schedule, catch_panic};
 use crate::{
     error::CommandError,
     ops::{
-        migration::{messages, plain_groups, progress},
+        migration::{coordinators::Coordinators, messages, plain_groups, progress},
         monitoring::store::{FinishedRow, MigrationRow, Rows, migration_key},
     },
     text::plural,
@@ -58,6 +61,11 @@ impl Collectors {
                     Err(error) => return Err(error.into()),
                 }
             }
+        }
+        let presences = Presences::read(&registry, None).await.map_err(AdminError::from)?;
+        for row in &mut rows {
+            let Ok(topic) = TopicName::new(&row.topic) else { continue };
+            row.coordinators = Coordinators::of(&presences, Subject::Migration(&topic));
         }
         *self.store.finished.lock() = Arc::new(finished.into());
         Ok(rows.into())
@@ -118,6 +126,7 @@ fn row(topic: &TopicName, record: &MigrationRecord) -> MigrationRow {
         description,
         started_at_ms: Some(record.started_at_ms),
         begun_by: Some(record.coordinator.clone()),
+        coordinators: Coordinators::default(),
     }
 }
 

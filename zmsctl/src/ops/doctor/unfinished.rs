@@ -1,0 +1,50 @@
+//! Reports the migrations that have not ended, and whether a process runs them.
+
+use zms_core::migration::Record;
+use zms_sdk::{
+    TopicName,
+    admin::{Admin, AdminError},
+    migration::presence::{Presences, Subject},
+};
+
+use super::{finding::Finding, snapshot::RegistrySnapshot};
+use crate::{error::CommandError, ops::migration::coordinators::Coordinators, time};
+
+pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Result<Vec<Finding>, CommandError> {
+    let presences = Presences::read(admin.registry(), None).await.map_err(AdminError::from)?;
+    let mut findings = Vec::new();
+    for (topic, record) in snapshot.records().filter(|(_, record)| record.is_running()) {
+        let Ok(topic) = TopicName::new(topic) else { continue };
+        findings.push(migration(&topic, record, &Coordinators::of(&presences, Subject::Migration(&topic))));
+    }
+    Ok(findings)
+}
+
+fn migration(topic: &TopicName, record: &Record, coordinators: &Coordinators) -> Finding {
+    let started = match record.started_at_ms {
+        0 => "at an unknown time".to_owned(),
+        started => format!("{} ago", time::since(started)),
+    };
+    let what = if record.mode.is_grow() { "partition increase" } else { "migration" };
+    let found = format!(
+        "has an unfinished {what} in phase {}, started {started}; {}",
+        record.phase,
+        coordinators.describe()
+    );
+    let meaning = if record.failed_over_to().is_some() {
+        "the topic is on its new cluster; unread messages on the old one wait until it is back, and a controller \
+         or a command then ends the migration"
+    } else if coordinators.is_empty() {
+        "it does not advance, unless a zmsctl before 0.1.5 runs it; until it ends, groups may not receive new \
+         messages"
+    } else {
+        "until it ends, groups may not receive new messages"
+    };
+    let status = format!("`zmsctl migrate status {topic}` shows what it waits for");
+    let action = if coordinators.is_empty() {
+        format!("`zmsctl migrate resume {topic}`; {status}")
+    } else {
+        format!("let that command continue; {status}")
+    };
+    Finding::warning(format!("topic {topic}"), found).means(meaning).action(action)
+}
