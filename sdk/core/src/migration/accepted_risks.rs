@@ -1,5 +1,7 @@
 //! Stores how a migration was requested, for every coordinator that resumes it: the risks that the operator
-//! has accepted, and whether another topic has taken this one along.
+//! has accepted, the wait for plain producers, and whether another topic has taken this one along.
+
+use std::time::Duration;
 
 use super::{Record, Risk, Write, WriteOp};
 use crate::metadata::{
@@ -10,6 +12,7 @@ use crate::metadata::{
 
 const FIELD: &str = "accepted";
 const TAKEN_ALONG: &str = "takenAlong";
+const AWAITS_PRODUCERS: &str = "awaitsProducers";
 const NAMES: [(Risk, &str); 11] = [
     (Risk::ConsumerRestarts, "consumerRestarts"),
     (Risk::StrandedConsumers, "strandedConsumers"),
@@ -43,6 +46,14 @@ impl Record {
         self.others.get(TAKEN_ALONG).is_some_and(|id| id.as_str() == Some(&self.id))
     }
 
+    /// Returns how long the source must have had no write before this migration closes it.
+    #[doc(hidden)]
+    pub fn awaits_producers(&self) -> Option<Duration> {
+        let field = self.others.get(AWAITS_PRODUCERS)?;
+        let quiet_ms = field.get("quietMs")?.as_u64()?;
+        (field.get("id")?.as_str()? == self.id).then_some(Duration::from_millis(quiet_ms))
+    }
+
     fn accepted_risks(&self) -> Option<Vec<Value>> {
         let field = self.others.get(FIELD)?;
         let risks = field.get("risks")?.as_array()?;
@@ -63,6 +74,14 @@ impl Write {
     #[must_use]
     pub fn taken_along(self, topic: &TopicName) -> Self {
         self.with_field(topic, TAKEN_ALONG, |id| id.into())
+    }
+
+    /// Sets [`Record::awaits_producers`] in the record that this write stores.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn awaiting_producers(self, topic: &TopicName, period: Duration) -> Self {
+        let quiet_ms = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);
+        self.with_field(topic, AWAITS_PRODUCERS, |id| object!({ "id": id, "quietMs": quiet_ms }))
     }
 
     /// The value names the migration, because an older release keeps an unknown field in the next one.

@@ -332,6 +332,22 @@ pub enum Blocker {
         /// The source.
         cluster: ClusterName,
     },
+    /// The source stays open for producers that do not read the registry.
+    #[doc(hidden)]
+    #[error(
+        "cluster {cluster} stays open until it has had no write for {}; {}. Point its plain producers to {target}",
+        short(*period),
+        last_write(*quiet, *has_seen_write)
+    )]
+    AwaitingProducers {
+        cluster: ClusterName,
+        period: Duration,
+        /// The time since the last write, or else since the coordinator's first reading.
+        quiet: Duration,
+        has_seen_write: bool,
+        /// The target's name, to which the driver adds the address.
+        target: String,
+    },
     /// An unfenced cluster still receives records after the cutover.
     #[error("cluster {cluster} is unfenced, and a producer still writes to partition {partition} there")]
     UnfencedWriter {
@@ -556,6 +572,14 @@ impl Blocker {
             | Self::MemberSilent { client, .. } => Some(client),
             _ => None,
         }
+    }
+}
+
+fn last_write(quiet: Duration, has_seen_write: bool) -> String {
+    if has_seen_write {
+        format!("the last was {} ago", short(quiet))
+    } else {
+        format!("there has been none for at least {}", short(quiet))
     }
 }
 

@@ -47,6 +47,9 @@ impl StepContext<'_> {
         {
             return Err(wait(conflict));
         }
+        if cluster == self.from {
+            self.await_plain_producers(memory)?;
+        }
         let kind = self.migration().chosen_fence(cluster);
         if let Some(step) = self.close(cluster, memory)? {
             // An engine's own fence may reject the markers that end a transaction.

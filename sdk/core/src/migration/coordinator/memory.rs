@@ -30,6 +30,7 @@ pub(super) struct Memory {
     cooldown_since: Option<Duration>,
     /// When the last Java producer was observed to have left the source.
     pub(super) java_producers_left: Option<Duration>,
+    pub(super) quiet_source: Option<super::plain_producers::QuietSource>,
     pub(super) awaited_deliveries: Option<super::seal::AwaitedDeliveries>,
     /// The last reading of a sealed topic's end offsets found them stable.
     pub(super) is_seal_stable: bool,

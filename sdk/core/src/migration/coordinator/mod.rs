@@ -7,7 +7,7 @@
 //! | `prepare` | `prepare.rs`, `readiness.rs`, `copy/` |
 //! | `fence`, `cut`, `settle` | `pause_producers.rs`, `unknown_writers.rs` |
 //! | `drain` | `drain.rs`, `java_groups.rs` |
-//! | `closing` | `finish.rs`, `final_offsets.rs`, `seal.rs` |
+//! | `closing` | `finish.rs`, `plain_producers.rs`, `final_offsets.rs`, `seal.rs` |
 //! | a partition increase | `grow_start.rs`, `grow.rs` |
 //!
 //! `broker_fence.rs` closes a cluster for writes, in `cut`, `drain` or `closing`. `recovery.rs` wraps every
@@ -34,6 +34,7 @@ mod java_groups;
 mod memory;
 mod observed;
 mod pause_producers;
+mod plain_producers;
 mod prepare;
 mod readiness;
 mod reads;

@@ -133,6 +133,8 @@ pub(crate) enum Safeguard {
     ReadinessCheck,
     /// A readiness check leads to one pause at most.
     OnePauseInRound,
+    /// On request, the source is closed only after a period without a write.
+    AwaitedProducers,
     /// A failover needs a majority of the reporting producers.
     ProducersAgree,
     /// The standby has responded since the source stopped responding.

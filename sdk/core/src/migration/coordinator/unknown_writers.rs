@@ -76,7 +76,9 @@ impl StepContext<'_> {
     /// Whether the operator has accepted producers that do not pause, so that the log end offsets may never be stable.
     fn accepts_writers(&self) -> bool {
         let record = self.migration();
-        record.legacy || (record.accepts(Risk::StrandedProducers) && !record.mode.is_grow())
+        record.legacy
+            || record.awaits_producers().is_some()
+            || (record.accepts(Risk::StrandedProducers) && !record.mode.is_grow())
     }
 
     /// Phase `prepare`: succeeds once the baseline for the next attempt is as old as the quiet period.

@@ -6,6 +6,7 @@ use super::{
     copy::{CopierStage, CopyScenario},
     members::commits_plainly,
     nodes::{GROUP, HISTORY, MARKS, Node, PART, RECORD},
+    plain_producers::QUIET_PERIOD,
     refusals,
     scenario::Scenario,
     shared::Shared,
@@ -273,6 +274,7 @@ impl Scenario {
         let step = state.coordinators[who].machine.as_mut().expect("a coordinator").step(now, &observed);
         self.check_quiet_period(state, &step);
         self.check_java_step(state, &step);
+        self.check_awaited_producers(state, &step, now);
         self.end_unfenced_writes(state, &step);
         let fences = self.fence.map(|_| self.fence_response(state));
         let actor = &mut state.coordinators[who];
@@ -296,6 +298,9 @@ impl Scenario {
                 self.decide(state, who, observed);
             }
             Step::Look(queries) => actor.stage = Stage::Looks(Box::new((observed, queries))),
+            Step::Commit(write) if self.awaits_producers => {
+                actor.stage = Stage::Commits(write.awaiting_producers(&topic_name(), QUIET_PERIOD));
+            }
             Step::Commit(write) => actor.stage = Stage::Commits(write),
             Step::Broker { action, record_version } => actor.stage = Stage::Acts(action, record_version),
             // A running group never passes a gap that cannot be checked. The operator grants the right or skips the group.
@@ -348,6 +353,8 @@ impl Scenario {
         let passes = if self.ends_on_evidence { super::evidence::APPEND_TIME } else { passes };
         let monotonic = machine.final_end_since().map_or(Duration::ZERO, |since| since + passes);
         let monotonic = machine.stall_deadline().filter(|_| state.down).unwrap_or(monotonic);
+        let monotonic =
+            machine.source_quiet_since().map_or(monotonic, |since| monotonic.max(since + QUIET_PERIOD));
         let has_no_requests = state.brokers.iter().all(|broker| broker.requested.is_none());
         let monotonic = machine.abort_deadline().filter(|_| has_no_requests).unwrap_or(monotonic);
         Now { monotonic: monotonic.max(state.outage.clock).max(state.clock.now), unix_ms: 0 }

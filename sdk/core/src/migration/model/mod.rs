@@ -18,6 +18,7 @@ mod manual_switch;
 mod members;
 mod nodes;
 mod placeholders;
+mod plain_producers;
 mod producers;
 mod readiness;
 mod refusals;

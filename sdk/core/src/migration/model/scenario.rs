@@ -89,6 +89,8 @@ pub(super) struct Scenario {
     pub(super) checks_order: bool,
     pub(super) checks_twice: bool,
     pub(super) accepts_stragglers: bool,
+    /// The source stays open until it has had no write for some time.
+    pub(super) awaits_producers: bool,
     /// Coordinators query the brokers in a separate step.
     pub(super) looks_apart: bool,
     /// The brokers may start to refuse one of these sets of requests.
@@ -153,6 +155,7 @@ impl Default for Scenario {
             checks_order: true,
             checks_twice: true,
             accepts_stragglers: false,
+            awaits_producers: false,
             looks_apart: false,
             failing: Vec::new(),
             times_out: false,
