@@ -30,6 +30,7 @@ use super::{
     inventory::SCAN_AGE,
     late_java,
     migrator::Migrator,
+    open_source,
     options::{MigrationOptions, PreflightScope},
     pause_timer::PauseTimer,
     preflight::{DrainCache, PreflightGate, recheck_java_entries},
@@ -211,7 +212,7 @@ impl Driver {
         self.presence.send_replace(Some(self.shared.presence.clone()));
         let mut copier = copy::CopyDriver::new(Arc::clone(&self.shared), &self.topic);
         loop {
-            let step = self.coordinator.step(self.shared.now(), &state);
+            let mut step = self.coordinator.step(self.shared.now(), &state);
             if let Step::Look(queries) = step {
                 look_up(&self.shared.clusters, &self.topic, queries, &mut self.coordinator, &mut state).await;
                 continue;
@@ -228,6 +229,8 @@ impl Driver {
                 state = self.read().await?;
                 continue;
             }
+            open_source::add_address(&self.shared, &state, &mut step).await;
+            open_source::publish(&step, &self.presence);
             // A refusal is reported as the run's error.
             if !matches!(step, Step::Refused(_)) {
                 self.publish_progress(&state, &step, &copier.warnings);
@@ -347,6 +350,9 @@ impl Driver {
         let mut complete = write.clone().guarded(&self.topic, state);
         if let Some(options) = options {
             complete = complete.accepting(&self.topic, |risk| options.accepts(risk));
+            if let Some(period) = options.awaits_producers() {
+                complete = complete.awaiting_producers(&self.topic, period);
+            }
             if options.is_taken_along {
                 complete = complete.taken_along(&self.topic);
             }

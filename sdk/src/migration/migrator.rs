@@ -21,6 +21,7 @@ use super::{
     handle::MigrationHandle,
     history::{self, PastMigration},
     inventory::{self, Inventory},
+    open_source,
     options::MigrationOptions,
     preflight::{self, DrainCache, Preflight},
     progress::MigrationProgress,
@@ -205,7 +206,11 @@ impl Migrator {
                     queries::look_up(&self.shared.clusters, topic, queries, &mut coordinator, &mut state)
                         .await;
                 }
-                step => return Ok(Some(MigrationProgress::new(topic, &state, &step))),
+                mut step => {
+                    open_source::add_address(&self.shared, &state, &mut step).await;
+                    open_source::add_last_write(&self.shared, topic, &mut step).await?;
+                    return Ok(Some(MigrationProgress::new(topic, &state, &step)));
+                }
             }
         }
     }

@@ -82,6 +82,7 @@ mod json;
 mod late_java;
 mod migrator;
 mod node_cache;
+mod open_source;
 mod options;
 mod ownership;
 mod pause_timer;

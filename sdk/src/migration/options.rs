@@ -26,6 +26,7 @@ pub struct MigrationOptions {
     /// A dead-letter topic that is taken along gets a history copy if that is possible.
     pub(super) copies_letters: bool,
     hold_limit: Duration,
+    producers_quiet_period: Option<Duration>,
     pub(super) overrides: SafetyOverrides,
     pub(super) checks: PreflightScope,
     pub(super) precondition: Option<Precondition>,
@@ -81,6 +82,7 @@ impl MigrationOptions {
             copies_letters: true,
             accepted_risks: Vec::new(),
             hold_limit: Duration::ZERO,
+            producers_quiet_period: None,
             overrides: SafetyOverrides::default(),
             checks: PreflightScope::All,
             precondition: None,
@@ -154,6 +156,21 @@ impl MigrationOptions {
     pub fn hold_limit(mut self, limit: Duration) -> Self {
         self.hold_limit = limit;
         self
+    }
+
+    /// Leaves the source open after the cutover, until it has had no write for `period`. Producers without this
+    /// SDK can then move to the target without a failed send, but their records may be handled out of order.
+    ///
+    /// It has no effect in strict and forced mode, or with a history copy, which would lack the late records.
+    #[must_use]
+    pub fn await_producers(mut self, period: Duration) -> Self {
+        self.producers_quiet_period = Some(period);
+        self
+    }
+
+    pub(super) fn awaits_producers(&self) -> Option<Duration> {
+        let can_stay_open = matches!(self.mode, Mode::Ordered | Mode::Fast) && !self.copies_history;
+        self.producers_quiet_period.filter(|_| can_stay_open)
     }
 
     /// Waives safety checks from the start. By default none is waived.

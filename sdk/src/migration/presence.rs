@@ -41,6 +41,18 @@ pub struct Presence {
     pub host: Option<String>,
     pub pid: u32,
     pub command: String,
+    /// Set while the migration leaves its source open for plain producers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub quiet_source: Option<QuietSource>,
+}
+
+/// The time since which a coordinator has seen no write to the source.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct QuietSource {
+    pub since_ms: u64,
+    /// Otherwise the time is that of its first reading.
+    pub has_seen_write: bool,
 }
 
 impl Presence {
@@ -51,6 +63,7 @@ impl Presence {
             host: HOST_NAME.clone(),
             command: command.chars().take(MAX_COMMAND_CHARS).collect(),
             pid: std::process::id(),
+            quiet_source: None,
         }
     }
 

@@ -135,7 +135,9 @@ impl fmt::Display for MigrationReport {
         } else if !self.longest_hold.is_zero() {
             write!(f, ", producers paused for {} ms at most", self.longest_hold.as_millis())?;
         }
-        for GroupCutover { group, after } in &self.followed {
+        for GroupCutover { group, after } in
+            self.followed.iter().filter(|it| !self.skipped.contains(&it.group))
+        {
             write!(f, ", group {group} followed after {:.1} s", after.as_secs_f32())?;
         }
         if self.stragglers > 0 {

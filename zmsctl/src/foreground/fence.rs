@@ -10,7 +10,12 @@ use zms_sdk::{
 };
 
 use super::plain_groups;
-use crate::{context::Context, output::view::View, text::sanitize, wrap};
+use crate::{
+    context::Context,
+    output::view::View,
+    text::{first_few, sanitize},
+    wrap,
+};
 
 /// For the report of one topic.
 pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {
@@ -24,6 +29,9 @@ pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view
         }
         value["fence"] = name(kind).into();
         let _ = writeln!(text, "  {:18} {}", "write fence", describe(kind, topic));
+        if let Some(writes) = late_writes(context, topic).await {
+            let _ = writeln!(text, "{}", wrap::hanging("  late writes        ", &writes));
+        }
         if value["stragglers"].as_u64() > Some(0) || accepts_stranded_producers(context, topic).await {
             let _ = writeln!(text, "{}", wrap::hanging("  plain producers    ", effect_on_producers(kind)));
         }
@@ -49,6 +57,9 @@ pub(crate) async fn add_to_drain_report(context: &Context, drain: &DrainProgress
             let _ = writeln!(text, "{topic} was delayed by {}", sanitize(&delayed_by.join(", ")));
             row["delayedBy"] = delayed_by.into();
         }
+        if let Some(writes) = late_writes(context, topic).await {
+            let _ = writeln!(text, "{}", wrap::hanging("", &format!("late writes to {topic}: {writes}")));
+        }
         if report.stragglers > 0 || accepts_stranded_producers(context, topic).await {
             let _ = writeln!(text, "plain producers of {topic}: {}", effect_on_producers(kind));
         }
@@ -68,6 +79,18 @@ async fn read(context: &Context, topic: &TopicName) -> (Option<FenceKind>, Vec<S
     record.map(|record| (record.source_fence(), record.delayed_by(&record.id))).unwrap_or_default()
 }
 
+/// Names the offsets that reached the source after the cutover, so that `topic tail` can show their records.
+async fn late_writes(context: &Context, topic: &TopicName) -> Option<String> {
+    let last = context.migration_history(topic).await.ok()?.moves.pop()?;
+    let ranges =
+        last.drain_to.iter().zip(&last.final_to).enumerate().filter(|(_, (cutover, end))| cutover < end);
+    let ranges: Vec<_> = ranges
+        .map(|(partition, (cutover, end))| format!("{}/{partition}@{cutover} to {}", last.from, end - 1))
+        .collect();
+    let ranges: Vec<_> = ranges.iter().map(String::as_str).collect();
+    (!ranges.is_empty()).then(|| first_few(&ranges))
+}
+
 async fn accepts_stranded_producers(context: &Context, topic: &TopicName) -> bool {
     record(context, topic).await.is_some_and(|record| record.accepts(Risk::StrandedProducers))
 }
@@ -80,7 +103,7 @@ fn effect_on_producers(kind: Option<FenceKind>) -> &'static str {
     match kind {
         Some(FenceKind::Unfenced) => "their sends are now never consumed; restart them on the new cluster",
         None => "their sends now fail or are never consumed; restart them on the new cluster",
-        Some(_) => "their sends now fail; restart them on the new cluster",
+        Some(_) => "their sends now fail if they still use the old cluster; restart them on the new one",
     }
 }
 

@@ -64,6 +64,11 @@ pub(crate) struct MigrationFlags {
     /// for 0.6 s or twice their recent round trips, and lasts 10 s at most.
     #[arg(long, value_parser = parse_duration, value_name = "DURATION", help_heading = CUTOVER)]
     hold_limit: Option<Duration>,
+    /// Leave the old cluster open after the cutover, until it has had no write for this long, such as 2m. Producers
+    /// without the SDK can then move without a failed send, but their messages may be handled out of order. Choose
+    /// more than the longest time between two of their sends. Needs --mode ordered or fast.
+    #[arg(long, value_parser = parse_duration, value_name = "DURATION", conflicts_with = "copy_history", help_heading = CUTOVER)]
+    await_producers: Option<Duration>,
     /// Copy the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.
     #[arg(long)]
     pub(crate) copy_history: bool,
@@ -165,6 +170,16 @@ impl MigrationFlags {
         )))
     }
 
+    /// Fails for the combinations that clap cannot express.
+    pub(crate) fn validate(&self) -> Result<(), CommandError> {
+        if self.await_producers.is_some() && matches!(self.mode, ModeArg::Strict | ModeArg::Forced) {
+            return Err(CommandError::Usage(
+                "--await-producers needs --mode ordered or --mode fast".to_owned(),
+            ));
+        }
+        Ok(())
+    }
+
     pub(crate) fn mode(&self) -> Mode {
         match self.mode {
             ModeArg::Ordered => Mode::Ordered,
@@ -189,6 +204,7 @@ impl MigrationFlags {
             Some(FenceArg::Acl) => options.fence(FenceKind::Acl),
             None => options,
         };
+        let options = self.await_producers.into_iter().fold(options, MigrationOptions::await_producers);
         let options = if self.copy_history { options.copy_history() } else { options };
         if self.legacy { options.accept_legacy() } else { options }
     }

@@ -168,6 +168,7 @@ fn recorded_options(record: &Record) -> Option<MigrationOptions> {
         .leaving_letters()
         .mode(if is_back { Mode::Ordered } else { record.mode.clone() })
         .hold_limit(Duration::from_millis(record.requested_hold_limit_ms()));
+    let options = record.awaits_producers().into_iter().fold(options, MigrationOptions::await_producers);
     let accepted = RISKS.into_iter().filter(|risk| record.accepts(*risk));
     let options = accepted.fold(options, MigrationOptions::accept);
     let options = match record.chosen_fence(record.from.as_ref()?) {

@@ -111,7 +111,10 @@ impl<'a> Context<'a> {
     /// Describes the outcome for a producer that does not follow the migration.
     pub(super) fn effect_on_producers(&self) -> &'static str {
         match self.fence.get() {
-            Some(FenceKind::Config) => "the fence rejects its sends (\"Message size too large\")",
+            Some(FenceKind::Config) => {
+                "the fence rejects its sends (\"Message size too large\"), which Connect with \
+                 errors.tolerance=all and some other producers then discard"
+            }
             Some(FenceKind::Acl) => "the fence rejects its sends (\"Topic authorization failed\")",
             Some(FenceKind::Seal) => "its sends fail once it finds the topic read-only",
             Some(FenceKind::Unfenced) => "its sends after the migration are acknowledged but never consumed",

@@ -95,7 +95,13 @@ fn command(topics: &BTreeSet<TopicName>, options: &MigrationOptions) -> String {
     let legacy = if options.accepts_legacy { " --legacy" } else { "" };
     let history = if options.copies_history { " --copy-history" } else { "" };
     let restarts = if options.accepts(Risk::ConsumerRestarts) { " --accept-restarts" } else { "" };
-    format!("zmsctl topic migrate {} --to {}{mode}{legacy}{history}{restarts}", names.join(" "), options.to)
+    let producers = options.awaits_producers().map(|period| format!(" --await-producers {period:?}"));
+    let producers = producers.unwrap_or_default();
+    format!(
+        "zmsctl topic migrate {} --to {}{mode}{legacy}{history}{restarts}{producers}",
+        names.join(" "),
+        options.to
+    )
 }
 
 /// Checks a topic of `batch` and the topics that are linked to it, each once, so that none starts unless all can. Returns

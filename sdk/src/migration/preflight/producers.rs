@@ -15,6 +15,8 @@ use crate::migration::text::unreadable;
 pub(super) const NAME: &str = "producers";
 /// A producer that has been silent for this long may have exited, so it only causes a warning.
 const SILENCE: Duration = Duration::from_secs(4);
+const LIMIT: &str = "unregistered producers beside registered ones, of which some discard what the fence rejects, \
+                     such as Connect with errors.tolerance=all";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) enum Activity {
@@ -31,6 +33,9 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         return Vec::new();
     }
     let (source, minutes) = (context.source, RECENT.as_secs() / 60);
+    if let Some(period) = context.options.awaits_producers() {
+        return vec![awaited(context, period)];
+    }
     let remedy = format!("stop any such producer and point it to {} after the migration", context.target);
     let consequence =
         format!("an unregistered producer stays on the source, where {}", context.effect_on_producers());
@@ -57,9 +62,13 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
                     remedy,
                 )
             } else {
-                let hint =
+                let java =
                     if has_zms_format(context) { "; if it is ZMS's Java producer, use --legacy" } else { "" };
-                Check::block(NAME, detail, remedy + hint).unless_accepted(Risk::StrandedProducers)
+                let can_wait =
+                    context.options.clone().await_producers(Duration::MAX).awaits_producers().is_some();
+                let wait =
+                    if can_wait { ", or leave the source open for it with --await-producers" } else { "" };
+                Check::block(NAME, detail, remedy + wait + java).unless_accepted(Risk::StrandedProducers)
             }
         }
     }]
@@ -67,7 +76,16 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 
 pub(super) fn registered(context: &Context<'_>) -> Check {
     let detail = format!("registered producers are running: zmsctl clients --topic {}", context.topic);
-    Check::pass(NAME, detail).limited("unregistered producers beside registered ones")
+    Check::pass(NAME, detail).limited(LIMIT)
+}
+
+fn awaited(context: &Context<'_>, period: Duration) -> Check {
+    let Context { source, target, .. } = *context;
+    let detail = format!(
+        "{source} stays open after the cutover until it has had no write for {period:?}. The records of a plain \
+         producer may be handled out of order, and plain groups cannot restart before then"
+    );
+    Check::warn(NAME, detail, format!("point each plain producer to {target} after the cutover"))
 }
 
 /// ZMS's Java producer does not register again after a session expiry, and only at its next send after a route change.

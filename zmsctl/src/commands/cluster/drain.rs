@@ -77,6 +77,7 @@ pub(crate) struct DrainArgs {
 
 impl DrainArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        self.options.validate()?;
         if self.plan {
             return self.plans(context).await;
         }

@@ -85,6 +85,7 @@ pub(crate) struct RebalanceArgs {
 
 impl RebalanceArgs {
     pub(super) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        self.flags.validate()?;
         self.flags.refuse_forced("a rebalance")?;
         let migrator = self.timing.migrator(context).await?.copy_rate(self.flags.copy_rate);
         let plan = Box::pin(self.plan(context, &migrator)).await?;

@@ -60,6 +60,7 @@ pub(crate) struct MigrateArgs {
 
 impl MigrateArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        self.options.flags.validate()?;
         if self.plan {
             return self.plan(context).await;
         }
