@@ -43,8 +43,9 @@ impl DrainOptions {
         Self { each, concurrency: CONCURRENCY }
     }
 
-    /// Sets how many topics may be between their start and their cutover, at least 1. Regardless of this
-    /// limit, the producers of at most 8 topics are paused at a time.
+    /// Sets how many topics may be between their start and their cutover, at least 1. Topics that share
+    /// a group start together, and may exceed this limit. The producers of at most 8 topics are paused at a
+    /// time.
     #[must_use]
     pub fn concurrency(mut self, topics: usize) -> Self {
         self.concurrency = topics.max(1);
@@ -76,6 +77,7 @@ impl Selection {
     /// order does not matter, so the drain of a cluster moves them in fast mode.
     fn options_for(&self, topic: &TopicName, each: &MigrationOptions) -> MigrationOptions {
         let mut options = each.clone();
+        options.copies_history |= each.copied_topics.contains(topic);
         if let Self::Targets(targets) = self {
             options.to = targets.get(topic).unwrap_or(&each.to).clone();
         }
@@ -144,6 +146,11 @@ impl Work {
                     let options = from.options_for(&topic, each);
                     work.take_along(migrator, &[topic], &options).await?;
                 }
+            }
+        }
+        for job in &work.jobs {
+            if let Ok(Action::Start(options)) = &job.action {
+                work.batch.set_options(&job.topic, options);
             }
         }
         Ok(work)
@@ -271,7 +278,7 @@ pub(super) async fn plan_job(
     let mut resumes = None;
     let preflight = match &job.action {
         Ok(Action::Start(options)) => {
-            if let Some(preflight) = preflight_linked(migrator, topic, options, batch).await? {
+            if let Some((preflight, _)) = preflight_linked(migrator, topic, options, batch).await? {
                 preflight
             } else {
                 let options = migrator.copying_letters(topic, options, batch).await?;

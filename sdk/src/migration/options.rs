@@ -1,11 +1,11 @@
 //! The options of a new migration.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::{
     consumer::commit_metadata::StartTag,
-    metadata::name::ClusterName,
+    metadata::name::{ClusterName, TopicName},
     migration::{FenceKind, MigrationRequest, Mode, ObservedState, Risk, SafetyOverrides},
 };
 
@@ -19,6 +19,8 @@ pub struct MigrationOptions {
     pub(super) accepts_legacy: bool,
     accepted_risks: Vec<Risk>,
     pub(super) copies_history: bool,
+    /// The topics of a drain that get a history copy although the others do not.
+    pub(super) copied_topics: Arc<BTreeSet<TopicName>>,
     /// The topic is a retry or dead-letter topic that follows the topic of its group.
     pub(super) is_taken_along: bool,
     /// The caller has not asked for this topic, and does not fail if it stays.
@@ -77,6 +79,7 @@ impl MigrationOptions {
             fence: None,
             accepts_legacy: false,
             copies_history: false,
+            copied_topics: Arc::default(),
             is_taken_along: false,
             is_optional: false,
             copies_letters: true,
@@ -136,6 +139,14 @@ impl MigrationOptions {
     #[must_use]
     pub fn copy_history(mut self) -> Self {
         self.copies_history = true;
+        self
+    }
+
+    /// Like [`copy_history`](Self::copy_history), for only these topics of a drain.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn copy_history_of(mut self, topics: BTreeSet<TopicName>) -> Self {
+        self.copied_topics = Arc::new(topics);
         self
     }
 

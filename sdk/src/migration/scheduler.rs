@@ -1,6 +1,6 @@
 //! Runs the migrations of several topics. A retry or dead-letter topic starts when its parents have cut over.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::{StreamExt, future::join, stream::FuturesUnordered};
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use zms_core::{
 };
 
 use super::{
-    MigrationError, MigrationProgress, MigrationReport, Migrator, Preflight,
+    MigrationError, MigrationHandle, MigrationProgress, MigrationReport, Migrator, Preflight,
     action::Action,
     json,
     preflight::{DrainCache, preflight_linked},
@@ -23,6 +23,11 @@ use super::{
 
 /// The default number of topics that are between their start and their cutover.
 pub(super) const CONCURRENCY: usize = 50;
+
+/// How often a topic tries to start after its linked topics may have started. It has passed its checks, so a
+/// refusal is usually a timeout.
+const LINKED_ATTEMPTS: usize = 5;
+const LINKED_RETRY_DELAY: Duration = Duration::from_secs(2);
 
 const LEFT_BEHIND: &str = "left-behind";
 
@@ -85,7 +90,7 @@ pub struct ClusterDrain {
 /// A channel of each coordinator, which closes when its task has ended.
 type Coordinators = Mutex<Vec<watch::Receiver<bool>>>;
 
-/// At most one entry for each topic.
+/// One entry for each attempt to start a topic.
 type Preflights = Mutex<Vec<(TopicName, Preflight)>>;
 
 impl ClusterDrain {
@@ -249,20 +254,61 @@ impl Scheduler {
         let is_follower = !batch.contains(topic);
         let is_start = matches!(action, Action::Start(_));
         // A follower that is already running may have paused its producers.
-        let mut slot = if is_follower && !is_start { None } else { self.slot(job.parents.is_empty()).await };
-        // A drain that is stopping still moves the topics whose parents it has moved.
-        if slot.is_none() && !is_follower && job.parents.is_empty() {
+        let mut slot = if is_follower && !is_start {
+            None
+        } else {
+            tokio::select! {
+                biased;
+                () = batch.admission(topic) => None,
+                slot = self.slot(job.parents.is_empty()) => slot,
+            }
+        };
+        // A drain that is stopping still moves the topics whose parents or linked topics it has started.
+        let is_expected = || is_follower || !job.parents.is_empty() || batch.is_admitted(topic);
+        if slot.is_none() && !is_expected() {
             return Ok(TopicState::Waiting);
         }
         if let Action::Start(options) = &action
-            && let Some(preflight) = preflight_linked(&self.migrator, topic, options, batch).await?
-            && !preflight.can_begin()
+            && !batch.is_admitted(topic)
+            && let Some((preflight, family)) = preflight_linked(&self.migrator, topic, options, batch).await?
         {
-            let refusal = MigrationError::Refused(preflight.survey.refusals.clone());
-            self.preflights.lock().push((topic.clone(), preflight));
-            return Err(refusal);
+            if !preflight.can_begin() {
+                let refusal = MigrationError::Refused(preflight.survey.refusals.clone());
+                self.preflights.lock().push((topic.clone(), preflight));
+                return Err(refusal);
+            }
+            // The linked topics have given up their wait for a slot during the checks.
+            if self.is_stopping() && !is_expected() {
+                return Ok(TopicState::Waiting);
+            }
+            batch.admit(&family);
         }
-        let mut run = self.migrator.run_alone(topic, action, Arc::clone(batch));
+        let mut retries = 1..if is_start && batch.is_admitted(topic) { LINKED_ATTEMPTS } else { 1 };
+        loop {
+            let run = self.migrator.run_alone(topic, action.clone(), Arc::clone(batch));
+            match self.follow(topic, run, &cutover, &mut slot, publish).await {
+                Err(MigrationError::Refused(_)) if retries.next().is_some() && self.is_idle(topic).await => {
+                    tokio::time::sleep(LINKED_RETRY_DELAY).await;
+                }
+                Err(MigrationError::Refused(blockers))
+                    if is_follower && is_start && self.is_unmoved(topic).await =>
+                {
+                    return Err(left_behind(topic, blockers));
+                }
+                result => return Ok(TopicState::Ended(Box::new(result?))),
+            }
+        }
+    }
+
+    /// Publishes the progress of one run, and frees its slot at the cutover.
+    async fn follow(
+        &self,
+        topic: &TopicName,
+        mut run: MigrationHandle,
+        cutover: &watch::Sender<bool>,
+        slot: &mut Option<SemaphorePermit<'_>>,
+        publish: &impl Fn(TopicState),
+    ) -> Result<MigrationReport, MigrationError> {
         let mut signal = run.cutover.clone();
         self.coordinators.lock().push(signal.clone());
         let announce =
@@ -277,28 +323,18 @@ impl Scheduler {
                 }
                 let Some(progress) = progress else { break };
                 if matches!(progress.phase, Phase::Drain | Phase::Closing) {
-                    slot = None;
+                    *slot = None;
                 }
                 publish(TopicState::Moving(Box::new(progress)));
             }
         };
         join(announce, follow).await;
-        match run.end().await {
-            Err(MigrationError::Refused(mut blockers))
-                if is_follower && is_start && self.is_unmoved(topic).await =>
-            {
-                let reason = MigrationError::Refused(blockers.clone());
-                tracing::warn!(%topic, %reason, "the topic does not follow the topic of its group");
-                let check = Check::block(
-                    LEFT_BEHIND,
-                    "it stays on its cluster",
-                    "migrate it before you switch that off",
-                );
-                blockers.push(Blocker::Check(Box::new(check)));
-                Err(MigrationError::Refused(blockers))
-            }
-            result => Ok(TopicState::Ended(Box::new(result?))),
-        }
+        run.end().await
+    }
+
+    async fn is_idle(&self, topic: &TopicName) -> bool {
+        let record = self.migrator.record(topic).await;
+        record.is_ok_and(|record| record.is_none_or(|record| !record.value.is_running()))
     }
 
     /// A coordinator also refuses to continue a migration that it has started.
@@ -313,6 +349,15 @@ impl Scheduler {
         let _turn = if must_queue { Some(self.queue.lock().await) } else { None };
         self.slots.acquire().await.ok()
     }
+}
+
+/// Returns the refusal of a retry or dead-letter topic, marked for [`was_left_behind`].
+fn left_behind(topic: &TopicName, mut blockers: Vec<Blocker>) -> MigrationError {
+    let reason = MigrationError::Refused(blockers.clone());
+    tracing::warn!(%topic, %reason, "the topic does not follow the topic of its group");
+    let check = Check::block(LEFT_BEHIND, "it stays on its cluster", "migrate it before you switch that off");
+    blockers.push(Blocker::Check(Box::new(check)));
+    MigrationError::Refused(blockers)
 }
 
 /// Returns whether a retry or dead-letter topic was refused before its start, and still works where it was.

@@ -105,13 +105,13 @@ fn command(topics: &BTreeSet<TopicName>, options: &MigrationOptions) -> String {
 }
 
 /// Checks a topic of `batch` and the topics that are linked to it, each once, so that none starts unless all can. Returns
-/// `None` if it has no linked topic in the batch.
+/// its results and all of those topics, or `None` if it has no linked topic in the batch.
 pub(in crate::migration) async fn preflight_linked(
     migrator: &Migrator,
     topic: &TopicName,
     options: &MigrationOptions,
     batch: &DrainCache,
-) -> Result<Option<Preflight>, MigrationError> {
+) -> Result<Option<(Preflight, Vec<TopicName>)>, MigrationError> {
     let shared = &migrator.shared.patient();
     let mut plain = Vec::new();
     if options.mode != Mode::Forced
@@ -126,8 +126,11 @@ pub(in crate::migration) async fn preflight_linked(
     if together.len() < 2 || !batch.contains(topic) {
         return Ok(None);
     }
-    let results = try_join_all(together.into_iter().map(|(topic, result)| async move {
-        let result = result.get_or_try_init(|| Box::pin(migrator.preflight_in(topic, options, batch))).await;
+    let family = together.iter().map(|(topic, _)| (*topic).clone()).collect();
+    let results = try_join_all(together.into_iter().map(|(topic, listed)| async move {
+        let options = listed.options.as_ref().unwrap_or(options);
+        let result =
+            listed.checked.get_or_try_init(|| Box::pin(migrator.preflight_in(topic, options, batch))).await;
         result.map(|result| (topic, result))
     }));
     let (own, others): (Vec<_>, Vec<_>) = results.await?.into_iter().partition(|(name, _)| *name == topic);
@@ -140,7 +143,7 @@ pub(in crate::migration) async fn preflight_linked(
         own.checks.retain(|check| check.name != NAME);
         own.push(Check::block(NAME, detail, format!("resolve the blocking checks of {names}")), options);
     }
-    Ok(Some(own))
+    Ok(Some((own, family)))
 }
 
 /// Follows groups from topic to topic, but not through a topic that needs no migration to `target`.

@@ -5,6 +5,7 @@ mod backlog;
 mod client_access;
 mod consumers;
 mod context;
+mod drain_cache;
 mod duration;
 mod engines;
 mod fence;
@@ -31,10 +32,10 @@ mod target_contents;
 mod target_owner;
 mod transactions;
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, join_all, join4};
-use tokio::sync::{OnceCell, watch};
+use tokio::sync::watch;
 use zms_core::{
     metadata::name::TopicName,
     migration::{
@@ -45,13 +46,12 @@ use zms_core::{
 use self::context::Context;
 pub use self::groups::PlannedGroup;
 pub(super) use self::{
-    client_access::NAME as CLIENT_ACCESS, engines::NAME as ENGINES, internal_topic::NAME as INTERNAL_TOPIC,
-    java_entries::recheck_java_entries, linked::preflight_linked, plan::OTHERS as OTHER_CHECKS,
-    reads::NAME as READS, target_owner::NAME as TARGET_OWNER,
+    client_access::NAME as CLIENT_ACCESS, drain_cache::DrainCache, engines::NAME as ENGINES,
+    internal_topic::NAME as INTERNAL_TOPIC, java_entries::recheck_java_entries, linked::preflight_linked,
+    plan::OTHERS as OTHER_CHECKS, reads::NAME as READS, target_owner::NAME as TARGET_OWNER,
 };
 use super::{
     error::MigrationError,
-    inventory::ScanCache,
     options::{MigrationOptions, PreflightScope},
     shared::Shared,
 };
@@ -113,24 +113,6 @@ async fn run_readiness_checks(context: &Context<'_>) -> Vec<Check> {
     let mut checks = join_all(checks).await.concat();
     checks.extend(reads::unless_explained(context, &checks).await);
     checks
-}
-
-/// Cluster-wide listings, shared by the migrations of a cluster drain.
-#[derive(Debug, Default)]
-pub(super) struct DrainCache {
-    pub(super) groups: ScanCache,
-    /// The topics of the drain. A linked one keeps its results here.
-    topics: BTreeMap<TopicName, OnceCell<Preflight>>,
-}
-
-impl DrainCache {
-    pub(super) fn of<'a>(topics: impl Iterator<Item = &'a TopicName>) -> Self {
-        Self { topics: topics.map(|topic| (topic.clone(), OnceCell::new())).collect(), ..Self::default() }
-    }
-
-    pub(super) fn contains(&self, topic: &TopicName) -> bool {
-        self.topics.contains_key(topic)
-    }
 }
 
 /// The results of all checks of one migration.
@@ -261,7 +243,11 @@ impl PreflightGate {
         coordinator: &Coordinator,
         state: &mut ObservedState,
     ) -> Result<Option<FenceKind>, MigrationError> {
-        let preflight = run(shared, topic, &self.options, coordinator, state, &self.batch).await;
+        // The options of a topic that is taken along can have changed since its linked topics were checked.
+        let preflight = match self.batch.fresh_admission(topic).filter(|_| !self.options.is_taken_along) {
+            Some(preflight) => preflight.clone(),
+            None => run(shared, topic, &self.options, coordinator, state, &self.batch).await,
+        };
         let (refusals, fence) = (preflight.survey.refusals.clone(), preflight.fence);
         self.results.send_replace(Some(preflight));
         if refusals.is_empty() { Ok(fence) } else { Err(MigrationError::Refused(refusals)) }
