@@ -16,7 +16,7 @@ pub(crate) async fn add(
     match migrator.hand_overs(topic).await {
         Ok(states) if states.is_empty() => {}
         Ok(states) => {
-            text.extend(states.iter().map(|status| plain_groups::text(prefix, status)));
+            text.push_str(&plain_groups::text_of_all(prefix, &states));
             value["plainGroups"] = json!(states);
         }
         Err(error) => {

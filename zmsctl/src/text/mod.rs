@@ -1,6 +1,7 @@
 //! Formats counts, lists and untrusted text for messages.
 
 pub(crate) mod details;
+pub(crate) mod fold;
 
 use std::fmt::Write as _;
 

@@ -132,7 +132,7 @@ fn describe(states: &[HandOver]) -> String {
     if states.is_empty() {
         return "no plain group is known\n".to_owned();
     }
-    states.iter().map(|status| plain_groups::text("", status)).collect()
+    plain_groups::text_of_all("", states)
 }
 
 fn no_such_group(topic: &TopicName, name: &str) -> CommandError {

@@ -7,7 +7,10 @@ use zms_sdk::{ClusterName, TopicName, migration::CheckStatus};
 
 use crate::{
     ops::{
-        migration::checklist::{Checklist, remedy},
+        migration::{
+            checklist::{Checklist, remedy},
+            digest::Digest,
+        },
         placement::{
             LoadRow,
             rebalance::{FormerCopies, Rebalance},
@@ -172,7 +175,7 @@ fn warnings(plan: &Rebalance) -> String {
             preflight.checks.retain(|check| check.name != HISTORY);
         }
     }
-    Checklist::shared_warnings(&preflights)
+    Digest::new(&preflights).warnings().iter().map(|line| format!("{line}\n")).collect::<Vec<_>>().concat()
 }
 
 fn above_limit(rows: &[LoadRow]) -> Option<String> {

@@ -11,14 +11,17 @@ use zms_sdk::{
     migration::{Blocker, Check, CheckStatus, PlannedGroup, Preflight, Risk},
 };
 
-use super::messages;
+use super::{digest::group_lines, messages};
 use crate::{
-    text::{details::is_verbose, first_few, plural, sanitize},
+    text::{details::is_verbose, first_few, sanitize},
     wrap,
 };
 
 /// The indentation of every line of a result but its first.
 const CONTINUATION: &str = "          ";
+
+/// More groups than this would push the findings off the screen, so like rows are folded.
+const MAX_GROUP_ROWS: usize = 12;
 
 /// The results of one migration's checks, with remedies for the command line.
 #[derive(Clone)]
@@ -53,15 +56,7 @@ impl Checklist {
 
     /// Each result and its remedy, wrapped to the terminal.
     pub(crate) fn lines(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        for check in &self.with_each_outage_once() {
-            let accepted = check.risk.and_then(override_flag).filter(|_| check.status == CheckStatus::Warn);
-            let accepted = accepted.map(|flag| format!(" (accepted with {flag})")).unwrap_or_default();
-            let finding = format!("{}: {}{accepted}", check.name, check.detail);
-            lines.push(wrap::hanging(&format!("  {:7} ", check.status), &finding));
-            lines.extend(remedy(check).map(|remedy| wrap::hanging(&format!("{CONTINUATION}do: "), &remedy)));
-        }
-        lines
+        self.with_each_outage_once().iter().flat_map(|check| lines_of(check, &check.detail)).collect()
     }
 
     /// Replaces the checks that one cluster's silence has affected with the most severe of them.
@@ -104,7 +99,7 @@ impl Checklist {
     }
 
     /// Removes the results that a group's row states. The restarts of all groups are one decision.
-    fn fold_into(&mut self, groups: &[PlannedGroup]) {
+    pub(super) fn fold_into(&mut self, groups: &[PlannedGroup]) {
         let mut restarted = Vec::new();
         self.0.retain(|check| {
             let row = groups.iter().find(|row| row.stands_for.as_ref() == Some(&check.detail));
@@ -130,26 +125,6 @@ impl Checklist {
         self
     }
 
-    /// One line for each check that warns or is unknown in the migrations of many topics, with an example.
-    pub(crate) fn shared_warnings(preflights: &BTreeMap<TopicName, Preflight>) -> String {
-        let mut by_check = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for (topic, preflight) in preflights {
-            for check in preflight.checks.iter().filter(|check| check.status != CheckStatus::Pass) {
-                by_check.entry((check.status, check.name)).or_default().entry(topic).or_insert(check);
-            }
-        }
-        let line = |((status, name), topics): (&(CheckStatus, &str), &BTreeMap<&TopicName, &Check>)| {
-            let (topic, check) = topics.first_key_value()?;
-            let count = plural(topics.len() as u64, "topic");
-            let remedy = remedy(check).map(|remedy| format!("; do: {remedy}")).unwrap_or_default();
-            Some(
-                sanitize(&format!("{status} {name}, for {count}. For {topic}: {}{remedy}", check.detail))
-                    + "\n",
-            )
-        };
-        by_check.iter().filter_map(line).collect()
-    }
-
     /// Counts the verdicts, and states their consequence.
     pub(crate) fn summary(&self) -> String {
         self.summary_for("the migration")
@@ -170,7 +145,20 @@ impl Checklist {
     }
 }
 
+/// Returns a result with `detail` in place of its own, and its remedy, wrapped to the terminal.
+pub(super) fn lines_of(check: &Check, detail: &str) -> Vec<String> {
+    let accepted = check.risk.and_then(override_flag).filter(|_| check.status == CheckStatus::Warn);
+    let accepted = accepted.map(|flag| format!(" (accepted with {flag})")).unwrap_or_default();
+    let finding =
+        wrap::hanging(&format!("  {:7} ", check.status), &format!("{}: {detail}{accepted}", check.name));
+    let remedy = remedy(check).map(|remedy| wrap::hanging(&format!("{CONTINUATION}do: "), &remedy));
+    [finding].into_iter().chain(remedy).collect()
+}
+
 fn group_table(groups: &[PlannedGroup]) -> String {
+    if groups.len() > MAX_GROUP_ROWS && !is_verbose() {
+        return group_lines(groups).join("\n");
+    }
     let Some(width) = groups.iter().map(|it| it.name.chars().count().max("GROUP".len())).max() else {
         return String::new();
     };

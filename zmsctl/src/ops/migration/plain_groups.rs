@@ -1,9 +1,25 @@
 //! Reads and describes the states of plain groups.
 
-use futures_util::{StreamExt, TryStreamExt, stream};
-use zms_sdk::migration::{Migrator, hand_over::HandOver};
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{error::CommandError, ops::CONCURRENCY, wrap};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use zms_sdk::migration::{
+    Migrator,
+    hand_over::{HandOver, State},
+};
+
+use crate::{
+    error::CommandError,
+    ops::CONCURRENCY,
+    text::{
+        details::is_verbose,
+        fold::{LINE_OF_NAMES, by_key, names_within, shape},
+    },
+    wrap,
+};
+
+/// More states than this are folded.
+const MAX_LISTED: usize = 5;
 
 /// Returns the states of all topics' groups.
 pub(crate) async fn all(migrator: &Migrator) -> Result<Vec<HandOver>, CommandError> {
@@ -21,4 +37,46 @@ pub(crate) fn text(prefix: &str, status: &HandOver) -> String {
     let step = |(number, step): (usize, &String)| wrap::hanging(&format!("    {number}. "), step) + "\n";
     let steps: String = (1..).zip(&status.steps).map(step).collect();
     format!("{}\n{steps}{}", wrap::hanging(prefix, &status.to_string()), remedy.unwrap_or_default())
+}
+
+/// Describes the groups of one topic, and folds them if they are many.
+pub(crate) fn text_of_all(prefix: &str, states: &[HandOver]) -> String {
+    if states.len() > MAX_LISTED && !is_verbose() {
+        folded(prefix, states)
+    } else {
+        states.iter().map(|status| text(prefix, status)).collect()
+    }
+}
+
+/// Describes each group once, by the topic in which it is furthest behind. Of the groups in the same state,
+/// only the first gets its details and its remedy. Running groups come first.
+pub(crate) fn folded(prefix: &str, states: &[HandOver]) -> String {
+    let mut worst = BTreeMap::<&str, &HandOver>::new();
+    for status in states {
+        let known = worst.entry(&status.group).or_insert(status);
+        if (urgency(status), status.unread) > (urgency(known), known.unread) {
+            *known = status;
+        }
+    }
+    let names: BTreeSet<_> = states.iter().flat_map(|it| [it.topic.as_str(), it.group.as_str()]).collect();
+    let key =
+        |status: &&HandOver| (urgency(status), status.members.is_empty(), shape(&status.detail, &names));
+    let mut alike = by_key(worst.into_values(), key);
+    alike.sort_by_key(|groups| (groups[0].members.is_empty(), std::cmp::Reverse(urgency(groups[0]))));
+    let describe = |groups: &Vec<&HandOver>| {
+        let others = names_within(groups[1..].iter().map(|status| status.group.as_str()), 2 * LINE_OF_NAMES);
+        let others = (groups.len() > 1).then(|| wrap::hanging("    likewise: ", &others) + "\n");
+        text(prefix, groups[0]) + &others.unwrap_or_default()
+    };
+    alike.iter().map(describe).collect()
+}
+
+fn urgency(status: &HandOver) -> u8 {
+    match status.state {
+        State::Moved => 0,
+        State::Ready => 1,
+        State::ReadingSource => 2,
+        State::Unknown => 3,
+        State::Missed => 4,
+    }
 }
