@@ -10,7 +10,10 @@ use super::{Request, finding::Finding, plain_groups, snapshot::RegistrySnapshot}
 use crate::{
     context::Context,
     error::CommandError,
-    ops::migration::checklist::{Checklist, remedy},
+    ops::{
+        inventory::remainder::import_command,
+        migration::checklist::{Checklist, remedy},
+    },
 };
 
 /// `clusters` have responded, so that a dead one does not cost a second timeout.
@@ -93,7 +96,10 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
     findings.extend(inventory.unregistered_topics.iter().map(|topic| {
         Finding::note(format!("topic {topic}"), &found)
             .means("`zmsctl cluster drain` does not migrate it")
-            .action(format!("`zmsctl cluster import {cluster}` registers such topics and their groups, except those that a migration has closed; --match selects some"))
+            .action(format!(
+                "`{}` registers such topics and their groups, except those that a migration has closed",
+                import_command(cluster, [topic.as_str()])
+            ))
     }));
     findings.extend(inventory.unregistered_groups.iter().map(|group| {
         Finding::note(format!("group {group}"), &found)

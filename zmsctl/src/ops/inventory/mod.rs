@@ -13,6 +13,7 @@ pub(crate) mod internal_names;
 pub(crate) mod loss;
 mod loss_search;
 mod registry;
+pub(crate) mod remainder;
 mod usage;
 
 use std::{

@@ -47,8 +47,11 @@ impl Import<'_> {
             None if has_left => return Ok(left_out("the source of a migration")),
             None => {}
         }
-        if is_internal || has_internal_name(name) {
+        if is_internal {
             return Ok(left_out(INTERNAL));
+        }
+        if has_internal_name(name) && self.patterns.iter().all(|pattern| pattern.as_str() != name) {
+            return Ok(left_out(format!("{INTERNAL}; --match {name} registers it")));
         }
         if statistics::is_internal(name) {
             return Ok(left_out(
