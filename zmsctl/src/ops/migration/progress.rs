@@ -7,7 +7,10 @@ use zms_sdk::migration::{AckStatus, Blocker, ClientRole, GroupProgress, Migratio
 
 use crate::{
     ops::migration::messages::{current_phase, remedy_in_phase},
-    text::{plural, sanitize},
+    text::{
+        fold::{LINE_OF_NAMES, by_key, names_within, shape},
+        plural, sanitize,
+    },
 };
 
 /// The maximum number of blockers listed. The rest are counted.
@@ -163,4 +166,32 @@ pub(crate) fn ack_status(answer: AckStatus) -> &'static str {
         AckStatus::NotNeeded => "-",
         AckStatus::Impossible => "unsupported: a Java client or an old SDK",
     }
+}
+
+/// What some migrations of a drain wait for.
+pub(crate) struct Wait {
+    /// The same for as long as the cause is, whichever topics wait.
+    pub(crate) cause: String,
+    pub(crate) text: String,
+}
+
+/// Folds the [`blockers`] of many topics by their cause, so that a group which holds up several appears once.
+pub(crate) fn waits(blockers: &[(&str, String)]) -> Vec<Wait> {
+    let topics = blockers.iter().map(|(topic, _)| *topic).collect();
+    let causes = blockers.iter().map(|(topic, text)| (shape(text, &topics), *topic, text));
+    let describe = |alike: Vec<(String, &str, &String)>| {
+        let mut topics: Vec<_> = alike.iter().map(|(_, topic, _)| *topic).collect();
+        topics.dedup();
+        let (cause, _, example) = &alike[0];
+        Wait { cause: cause.clone(), text: format!("{}: {example}", names_within(topics, LINE_OF_NAMES / 2)) }
+    };
+    by_key(causes, |(cause, ..)| cause.clone()).into_iter().map(describe).collect()
+}
+
+/// Returns the first [`waits`], and counts the rest.
+pub(crate) fn first_waits(blockers: &[(&str, String)]) -> Vec<String> {
+    let waits = waits(blockers);
+    let more = waits.len().checked_sub(MAX_BLOCKERS).filter(|more| *more > 0);
+    let first = waits.into_iter().take(MAX_BLOCKERS).map(|wait| wait.text);
+    first.chain(more.map(|more| format!("and {more} more"))).collect()
 }
