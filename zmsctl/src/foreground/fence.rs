@@ -1,21 +1,34 @@
 //! Adds what only the registry knows to the report of a completed migration: the old cluster's write fence, the
 //! instances that have delayed the cutover, and the plain clients.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeSet, fmt::Write as _};
 
+use futures_util::{StreamExt, stream};
+use serde_json::Value;
 use zms_core::migration::{Record, Risk};
 use zms_sdk::{
-    TopicName,
-    migration::{DrainProgress, FenceKind, MigrationOutcome, TopicState},
+    GroupName, TopicName,
+    migration::{
+        DrainProgress, FenceKind, MigrationOutcome, MigrationReport, Migrator, TopicState,
+        hand_over::HandOver,
+    },
 };
 
 use super::plain_groups;
 use crate::{
     context::Context,
+    ops::{CONCURRENCY, migration},
     output::view::View,
-    text::{first_few, sanitize},
+    text::{
+        details::is_verbose,
+        first_few,
+        fold::{LINE_OF_NAMES, by_key, names_within, shape},
+        sanitize,
+    },
     wrap,
 };
+
+const LATE_WRITES: &str = "late writes to";
 
 /// For the report of one topic.
 pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {
@@ -44,34 +57,79 @@ pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view
     view
 }
 
-/// For the report of a cluster drain. The text names only the topics that were delayed, or
-/// have no confirmed fence.
+/// For the report of several topics. The text names only the topics that were delayed, had late writes or have
+/// no confirmed fence, and it describes each plain group once.
 pub(crate) async fn add_to_drain_report(context: &Context, drain: &DrainProgress, mut view: View) -> View {
     let View::Report { value, text, .. } = &mut view else { return view };
-    let migrator = context.migrator().await;
-    for (row, drained) in value["topics"].as_array_mut().into_iter().flatten().zip(&drain.topics) {
-        let TopicState::Ended(report) = &drained.state else { continue };
-        let (topic, MigrationOutcome::Moved(_)) = (&report.topic, &report.ending) else { continue };
-        let (kind, delayed_by) = read(context, topic).await;
-        if !delayed_by.is_empty() {
-            let _ = writeln!(text, "{topic} was delayed by {}", sanitize(&delayed_by.join(", ")));
-            row["delayedBy"] = delayed_by.into();
+    let migrator = &context.migrator().await.ok();
+    let rows = value["topics"].as_array_mut().into_iter().flatten().zip(&drain.topics);
+    let moved = rows.filter_map(|(row, drained)| match &drained.state {
+        TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)) => {
+            Some((row, &**report))
         }
-        if let Some(writes) = late_writes(context, topic).await {
-            let _ = writeln!(text, "{}", wrap::hanging("", &format!("late writes to {topic}: {writes}")));
-        }
-        if report.stragglers > 0 || accepts_stranded_producers(context, topic).await {
-            let _ = writeln!(text, "plain producers of {topic}: {}", effect_on_producers(kind));
-        }
-        if let Ok(migrator) = &migrator {
-            plain_groups::add(migrator, topic, &format!("{topic}: "), row, text).await;
-        }
-        row["fence"] = name(kind).into();
-        if matches!(kind, None | Some(FenceKind::Unfenced)) {
-            let _ = writeln!(text, "write fence of {topic}: {}", describe(kind, topic));
-        }
+        _ => None,
+    });
+    let reads: Vec<_> =
+        moved.map(|(row, report)| add_to_row(context, migrator.as_ref(), report, row)).collect();
+    let (remarks, states): (Vec<_>, Vec<_>) = stream::iter(reads).buffered(CONCURRENCY).unzip().await;
+    let topics = drain.topics.iter().map(|drained| drained.topic.as_str()).collect();
+    for alike in by_key(remarks.into_iter().flatten(), |remark: &Remark<'_>| remark.key(&topics)) {
+        let names = names_within(alike.iter().map(|remark| remark.topic.as_str()), LINE_OF_NAMES);
+        let Remark { subject, text: remark, .. } = &alike[0];
+        let _ = writeln!(text, "{}", wrap::hanging("", &format!("{subject} {names}: {remark}")));
     }
+    text.push_str(&migration::plain_groups::folded("", &states.concat()));
     view
+}
+
+/// A sentence about one topic.
+struct Remark<'a> {
+    subject: &'static str,
+    topic: &'a TopicName,
+    text: String,
+}
+
+impl Remark<'_> {
+    /// The offsets of late writes differ, so each topic keeps its line.
+    fn key(&self, topics: &BTreeSet<&str>) -> (&'static str, String) {
+        let is_unique = self.subject == LATE_WRITES || is_verbose();
+        (self.subject, if is_unique { self.topic.to_string() } else { shape(&self.text, topics) })
+    }
+}
+
+/// Completes a topic's JSON, and returns what the text should say of it and the states of its plain groups.
+async fn add_to_row<'a>(
+    context: &Context,
+    migrator: Option<&Migrator>,
+    report: &'a MigrationReport,
+    row: &mut Value,
+) -> (Vec<Remark<'a>>, Vec<HandOver>) {
+    let topic = &report.topic;
+    let mut remarks = Vec::new();
+    let mut remark = |subject, text| remarks.push(Remark { subject, topic, text });
+    let (kind, delayed_by) = read(context, topic).await;
+    if !delayed_by.is_empty() {
+        remark("the cutover of", format!("was delayed by {}", delayed_by.join(", ")));
+        row["delayedBy"] = delayed_by.into();
+    }
+    if !report.skipped.is_empty() {
+        let groups: Vec<_> = report.skipped.iter().map(GroupName::as_str).collect();
+        remark("skipped groups of", format!("the backlog of {} stays unread", first_few(&groups)));
+    }
+    if let Some(writes) = late_writes(context, topic).await {
+        remark(LATE_WRITES, writes);
+    }
+    if report.stragglers > 0 || accepts_stranded_producers(context, topic).await {
+        remark("plain producers of", effect_on_producers(kind).to_owned());
+    }
+    row["fence"] = name(kind).into();
+    if matches!(kind, None | Some(FenceKind::Unfenced)) {
+        remark("write fence of", describe(kind, topic));
+    }
+    let Some(migrator) = migrator else { return (remarks, Vec::new()) };
+    let states = plain_groups::add_to_value(migrator, topic, row).await;
+    let states = states.map_err(|error| remark("plain groups of", format!("unknown: {error}")));
+    (remarks, states.unwrap_or_default())
 }
 
 async fn read(context: &Context, topic: &TopicName) -> (Option<FenceKind>, Vec<String>) {

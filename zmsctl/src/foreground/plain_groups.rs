@@ -1,7 +1,10 @@
 //! Adds the states of a topic's plain groups to a report or a status.
 
 use serde_json::{Value, json};
-use zms_sdk::{TopicName, migration::Migrator};
+use zms_sdk::{
+    TopicName,
+    migration::{MigrationError, Migrator, hand_over::HandOver},
+};
 
 use crate::{ops::migration::plain_groups, wrap};
 
@@ -13,15 +16,23 @@ pub(crate) async fn add(
     value: &mut Value,
     text: &mut String,
 ) {
-    match migrator.hand_overs(topic).await {
+    text.push_str(&match add_to_value(migrator, topic, value).await {
+        Ok(states) => plain_groups::text_of_all(prefix, &states),
+        Err(error) => wrap::hanging(prefix, &format!("the plain groups are unknown: {error}")) + "\n",
+    });
+}
+
+/// Like [`add`], for a caller that describes the states itself.
+pub(super) async fn add_to_value(
+    migrator: &Migrator,
+    topic: &TopicName,
+    value: &mut Value,
+) -> Result<Vec<HandOver>, MigrationError> {
+    let states = migrator.hand_overs(topic).await;
+    match &states {
         Ok(states) if states.is_empty() => {}
-        Ok(states) => {
-            text.push_str(&plain_groups::text_of_all(prefix, &states));
-            value["plainGroups"] = json!(states);
-        }
-        Err(error) => {
-            text.push_str(&(wrap::hanging(prefix, &format!("the plain groups are unknown: {error}")) + "\n"));
-            value["plainGroupsError"] = json!(error.to_string());
-        }
+        Ok(states) => value["plainGroups"] = json!(states),
+        Err(error) => value["plainGroupsError"] = json!(error.to_string()),
     }
+    states
 }
