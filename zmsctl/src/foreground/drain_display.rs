@@ -1,8 +1,9 @@
 //! Displays the progress of a cluster drain.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     io::{self, IsTerminal},
+    time::{Duration, Instant},
 };
 
 use indicatif::ProgressBar;
@@ -14,7 +15,8 @@ use zms_sdk::{
 };
 
 use super::{
-    display::{TICK, style},
+    display::{self, TICK},
+    drain_monitor::Style,
     report,
 };
 use crate::{
@@ -24,31 +26,97 @@ use crate::{
         progress,
     },
     output::print::note,
+    text::{details::is_verbose, escape, fold::shape},
+    wrap,
 };
 
-/// Writes progress to stderr: one bar on a terminal, and otherwise a line for each change of each topic.
+const WAITING: &str = "  waiting: ";
+/// A wait that ends sooner needs no attention.
+const NOTABLE_WAIT: Duration = Duration::from_secs(8);
+/// The least time between two lines with the counts.
+const COUNTS_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Writes progress to stderr.
 pub(super) enum DrainDisplay {
-    Bar(ProgressBar),
+    /// On a terminal, one bar with the counts and what the migrations wait for.
+    Bar { bar: ProgressBar, earlier: u64, waits: Waits },
+    /// The same as lines, for the drain of a cluster.
+    Summary { earlier: u64, waits: Waits, printed: Option<(Instant, String)> },
+    /// A line for each change of each topic.
     Lines { output: Output, printed: BTreeMap<TopicName, String> },
 }
 
-impl DrainDisplay {
-    pub(crate) fn new(output: Output) -> Self {
-        if output == Output::Json || !io::stderr().is_terminal() {
-            return Self::Lines { output, printed: BTreeMap::new() };
+/// Since when each topic has waited for each cause.
+#[derive(Default)]
+pub(super) struct Waits {
+    since: HashMap<(TopicName, String), Instant>,
+    printed: HashSet<String>,
+}
+
+impl Waits {
+    /// Returns the blockers that have lasted, each with its topic.
+    fn notable<'a>(&mut self, progress: &'a DrainProgress) -> Vec<(&'a str, String)> {
+        let mut before = std::mem::take(&mut self.since);
+        let mut notable = Vec::new();
+        for drained in &progress.topics {
+            let TopicState::Moving(migration) = &drained.state else { continue };
+            for blocker in progress::blockers(migration) {
+                let key = (drained.topic.clone(), shape(&blocker, &BTreeSet::new()));
+                let since = before.remove(&key).unwrap_or_else(Instant::now);
+                if self.since.entry(key).or_insert(since).elapsed() >= NOTABLE_WAIT {
+                    notable.push((drained.topic.as_str(), blocker));
+                }
+            }
         }
-        let bar = ProgressBar::new(0).with_style(style("{spinner} {bar:30} {msg}  {elapsed}"));
-        bar.enable_steady_tick(TICK);
-        Self::Bar(bar)
+        notable
+    }
+}
+
+impl DrainDisplay {
+    pub(crate) fn new(output: Output, style: Style) -> Self {
+        let earlier = if let Style::Cluster { earlier } = style { Some(earlier) } else { None };
+        if output == Output::Table && io::stderr().is_terminal() {
+            let bar =
+                ProgressBar::new(0).with_style(display::style("{spinner} {bar:20} {prefix}  {elapsed}{msg}"));
+            bar.enable_steady_tick(TICK);
+            return Self::Bar { bar, earlier: earlier.unwrap_or(0), waits: Waits::default() };
+        }
+        match earlier.filter(|_| !is_verbose()) {
+            Some(earlier) => Self::Summary { earlier, waits: Waits::default(), printed: None },
+            None => Self::Lines { output, printed: BTreeMap::new() },
+        }
+    }
+
+    pub(crate) fn shows_waits(&self) -> bool {
+        !matches!(self, Self::Lines { .. })
     }
 
     pub(crate) fn show(&mut self, progress: &DrainProgress) {
         match self {
-            Self::Bar(bar) => {
-                let counts = TopicCounts::of(progress);
+            Self::Bar { bar, earlier, waits } => {
+                let counts = TopicCounts::of(progress).after(*earlier);
                 bar.set_length(counts.all);
                 bar.set_position(counts.moved + counts.unverified + counts.failed);
-                bar.set_message(counts.text());
+                bar.set_prefix(counts.text());
+                let waits = progress::first_waits(&waits.notable(progress));
+                let lines: Vec<_> =
+                    waits.iter().map(|wait| format!("\n{}", wrap::hanging(WAITING, wait))).collect();
+                bar.set_message(escape(&lines.concat()));
+            }
+            Self::Summary { earlier, waits, printed } => {
+                let counts = TopicCounts::of(progress).after(*earlier).text();
+                if printed
+                    .as_ref()
+                    .is_none_or(|(at, last)| *last != counts && at.elapsed() >= COUNTS_INTERVAL)
+                {
+                    note(&counts);
+                    *printed = Some((Instant::now(), counts));
+                }
+                for wait in progress::waits(&waits.notable(progress)) {
+                    if waits.printed.insert(wait.cause) {
+                        note(&wrap::hanging(WAITING, &wait.text));
+                    }
+                }
             }
             Self::Lines { output, printed } => {
                 for line in changes(*output, printed, progress) {
@@ -61,23 +129,23 @@ impl DrainDisplay {
     /// Prints a line that stays above the progress bars.
     pub(crate) fn print(&self, text: &str) {
         match self {
-            Self::Bar(bar) => bar.suspend(|| note(text)),
-            Self::Lines { .. } => note(text),
+            Self::Bar { bar, .. } => bar.suspend(|| note(text)),
+            Self::Summary { .. } | Self::Lines { .. } => note(text),
         }
     }
 }
 
 impl Drop for DrainDisplay {
     fn drop(&mut self) {
-        if let Self::Bar(bar) = self {
+        if let Self::Bar { bar, .. } = self {
             bar.finish_and_clear();
         }
     }
 }
 
-/// Returns one line for each way in which a topic's copy differs from its source, and for each stopped group
-/// that a migration waits for.
-pub(crate) fn warnings(progress: &DrainProgress, output: Output) -> Vec<String> {
+/// Returns one line for each way in which a topic's copy differs from its source, and `with_waits` for each
+/// stopped group that a migration waits for.
+pub(crate) fn warnings(progress: &DrainProgress, output: Output, with_waits: bool) -> Vec<String> {
     let mut lines = Vec::new();
     for topic in &progress.topics {
         let TopicState::Moving(progress) = &topic.state else { continue };
@@ -91,7 +159,7 @@ pub(crate) fn warnings(progress: &DrainProgress, output: Output) -> Vec<String> 
             Some(owner) => format!("group {owner} has waiting retries{remedy}"),
             None => format!("group {group} has unread records{remedy}"),
         });
-        for reason in deviations.chain(waits) {
+        for reason in deviations.chain(waits.filter(|_| with_waits)) {
             lines.push(match output {
                 Output::Table => format!("{}: {reason}", topic.topic),
                 Output::Json => json!({ "topic": topic.topic.as_str(), "warning": reason }).to_string(),

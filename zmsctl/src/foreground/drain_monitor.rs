@@ -1,11 +1,14 @@
 //! Runs the migrations of many topics in the foreground, and lists their results.
 
-use std::{collections::HashSet, future::Future};
+use std::collections::{BTreeMap, HashSet};
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use zms_sdk::migration::{
-    ClusterDrain, DrainProgress, MigrationError, MigrationOutcome, TopicDrain, TopicState,
+use zms_sdk::{
+    TopicName,
+    migration::{
+        ClusterDrain, DrainProgress, MigrationError, MigrationOutcome, Preflight, TopicDrain, TopicState,
+    },
 };
 
 use super::{
@@ -33,9 +36,10 @@ const COMPLETING: &str =
 pub(crate) enum Style {
     /// Shows each topic's checks, and stops at Ctrl-C as the migration of one topic does.
     NamedTopics,
-    /// Shows each topic's checks, and completes the running migrations after Ctrl-C.
-    Drain,
-    /// Like `Drain`, for a command that has shown the checks.
+    /// Shows the progress of all topics together, of which `earlier` have migrated before this command. It
+    /// completes the running migrations after Ctrl-C.
+    Cluster { earlier: u64 },
+    /// Shows each topic's progress, and completes the running migrations after Ctrl-C.
     Rebalance,
 }
 
@@ -54,17 +58,18 @@ pub(crate) fn outcome(ended: &DrainProgress, place: &str) -> (String, Option<Com
     (text, counts.failure(&message))
 }
 
-/// Starts the migrations, and displays them until they end or the operator stops them.
+/// Displays the migrations until they end or the operator stops them. Also returns the results of the checks
+/// that it has not shown.
 pub(crate) async fn watch(
-    drain: impl Future<Output = Result<ClusterDrain, CommandError>>,
+    drain: ClusterDrain,
+    interrupt: &mut Interrupt,
     output: Output,
     style: Style,
-) -> Result<DrainProgress, CommandError> {
-    let mut interrupt = Interrupt::install()?;
-    let drain = interrupt.cancellable(drain).await.unwrap_or_else(|| Err(not_started()))?;
+) -> Result<(DrainProgress, BTreeMap<TopicName, Preflight>), CommandError> {
     let mut watcher = Watcher::new(drain, output, style);
-    let ending = Follower::new(&mut interrupt).follow(&mut watcher).await;
-    watcher.end(ending).await?.ok_or_else(not_started)
+    let ending = Follower::new(interrupt).follow(&mut watcher).await;
+    let preflights = std::mem::take(&mut watcher.preflights);
+    Ok((watcher.end(ending).await?.ok_or_else(not_started)?, preflights))
 }
 
 /// Displays the progress of a drain, and each check and warning once.
@@ -75,13 +80,22 @@ pub(super) struct Watcher {
     display: DrainDisplay,
     output: Output,
     style: Style,
+    preflights: BTreeMap<TopicName, Preflight>,
     warned: HashSet<String>,
 }
 
 impl Watcher {
     pub(super) fn new(drain: ClusterDrain, output: Output, style: Style) -> Self {
-        let display = DrainDisplay::new(output);
-        Self { drain, progress: None, display, output, style, warned: HashSet::new() }
+        let display = DrainDisplay::new(output, style);
+        Self {
+            drain,
+            progress: None,
+            display,
+            output,
+            style,
+            preflights: BTreeMap::new(),
+            warned: HashSet::new(),
+        }
     }
 
     /// Returns the final state of each topic, or `None` if the drain was stopped before it had listed them.
@@ -105,13 +119,18 @@ impl Followed for Watcher {
     }
 
     fn show(&mut self) {
-        let shows_checks = self.output == Output::Table && self.style != Style::Rebalance;
-        for (topic, preflight) in self.drain.take_preflights().iter().filter(|_| shows_checks) {
-            self.display.print(&Checklist::new(topic, preflight).brief(topic));
+        for (topic, preflight) in self.drain.take_preflights() {
+            match self.style {
+                Style::NamedTopics if self.output == Output::Table => {
+                    self.display.print(&Checklist::new(&topic, &preflight).brief(&topic));
+                }
+                Style::Cluster { .. } => drop(self.preflights.insert(topic, preflight)),
+                Style::NamedTopics | Style::Rebalance => {}
+            }
         }
         let Some(progress) = &self.progress else { return };
         self.display.show(progress);
-        for warning in warnings(progress, self.output) {
+        for warning in warnings(progress, self.output, !self.display.shows_waits()) {
             if self.warned.insert(warning.clone()) {
                 self.display.print(&warning);
             }
@@ -129,12 +148,12 @@ impl Followed for Watcher {
     fn reason_to_continue(&self) -> Option<&'static str> {
         match self.style {
             Style::NamedTopics => self.drain.pauses_producers().then_some(PAUSED),
-            Style::Drain | Style::Rebalance => Some(COMPLETING),
+            Style::Cluster { .. } | Style::Rebalance => Some(COMPLETING),
         }
     }
 }
 
-fn not_started() -> CommandError {
+pub(crate) fn not_started() -> CommandError {
     CommandError::WithCode {
         message: "interrupted before the start; nothing has changed".to_owned(),
         code: Exit::Incomplete,

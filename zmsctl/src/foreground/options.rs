@@ -70,10 +70,10 @@ pub(crate) struct MigrationFlags {
     #[arg(long, value_parser = parse_duration, value_name = "DURATION", conflicts_with = "copy_history", help_heading = CUTOVER)]
     await_producers: Option<Duration>,
     /// Copy the retained records to the new cluster before the cutover. Existing groups skip them; new groups read them.
-    #[arg(long)]
+    #[arg(long, group = "copy")]
     pub(crate) copy_history: bool,
     /// Limit the copy to this many bytes per second, such as 20MiB, over all topics. Default: unlimited.
-    #[arg(long, value_parser = copy_rate, value_name = "BYTES", requires = "copy_history")]
+    #[arg(long, value_parser = copy_rate, value_name = "BYTES", requires = "copy")]
     pub(crate) copy_rate: Option<NonZeroU64>,
     /// Migrate although groups without the SDK are running. They receive no new messages until you restart them
     /// on the new cluster, when `zmsctl migrate wait` returns.

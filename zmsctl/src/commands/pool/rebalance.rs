@@ -32,6 +32,7 @@ use crate::{
         },
     },
     output::{placement::loads, print::note, removal::Report, view::View},
+    signal::Interrupt,
     text::plural,
 };
 
@@ -176,7 +177,10 @@ impl RebalanceArgs {
         let options =
             DrainOptions::new(self.flags.to_options(any)).concurrency(self.concurrency.get().into());
         let targets = routes.into_iter().map(|(topic, (_, to))| (topic, to)).collect();
-        let drain = async { Ok(migrator.start_each(targets, options)) };
-        drain_monitor::watch(drain, context.output(), drain_monitor::Style::Rebalance).await
+        let mut interrupt = Interrupt::install()?;
+        let drain = migrator.start_each(targets, options);
+        Ok(drain_monitor::watch(drain, &mut interrupt, context.output(), drain_monitor::Style::Rebalance)
+            .await?
+            .0)
     }
 }

@@ -94,7 +94,7 @@ impl Runs {
             self.drain = None;
         }
         let progress = self.progress();
-        notes.extend(warnings(&progress, self.output));
+        notes.extend(warnings(&progress, self.output, true));
         notes.retain(|line| self.warned.insert(line.clone()));
         notes.extend(changes(self.output, &mut self.printed, &progress));
         notes

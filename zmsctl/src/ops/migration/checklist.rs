@@ -203,19 +203,6 @@ fn outage(detail: &str) -> Option<(&str, &str)> {
     Some((&detail[start..end], &detail[start..]))
 }
 
-/// Keeps the first line about each silent cluster in the plans of many topics, and drops the others'
-/// remedies.
-pub(crate) fn without_repeated_outages(text: &str) -> String {
-    let mut clusters = BTreeSet::new();
-    let lines: Vec<_> = text.split_inclusive('\n').collect();
-    let results = lines.chunk_by(|_, next| next.starts_with(CONTINUATION)).map(<[&str]>::concat);
-    let is_shown = |result: &String| {
-        let unwrapped = result.split_whitespace().collect::<Vec<_>>().join(" ");
-        is_verbose() || outage(&unwrapped).is_none_or(|(cluster, _)| clusters.insert(cluster.to_owned()))
-    };
-    results.filter(is_shown).collect()
-}
-
 /// Returns the flag that accepts `risk`.
 fn override_flag(risk: Risk) -> Option<&'static str> {
     match risk {

@@ -45,9 +45,14 @@ pub(crate) struct DrainStatus {
     /// The topics that are still registered.
     pub(crate) total: usize,
     /// Those that are on another cluster, and whose migration has ended.
-    pub(crate) migrated: usize,
+    #[serde(serialize_with = "count")]
+    pub(crate) migrated: Vec<String>,
     pub(crate) running: Vec<String>,
     pub(crate) coordinators: Coordinators,
+}
+
+fn count<S: serde::Serializer>(names: &[String], to: S) -> Result<S::Ok, S::Error> {
+    names.len().serialize(to)
 }
 
 fn path(cluster: &ClusterName) -> String {
@@ -111,7 +116,7 @@ impl DrainJob {
             cluster: cluster.to_string(),
             job: self,
             total: stages.len() - in_stage(Stage::Removed).count(),
-            migrated: in_stage(Stage::Migrated).count(),
+            migrated: in_stage(Stage::Migrated).map(|(_, topic)| topic.to_string()).collect(),
             running: in_stage(Stage::Running).map(|(_, topic)| topic.to_string()).collect(),
             coordinators: Coordinators::of(&Presences::read(admin.registry(), Some(subject)).await?, subject),
         })
@@ -158,11 +163,11 @@ impl DrainStatus {
 
     /// Counts the topics in each stage.
     pub(crate) fn counts(&self) -> String {
-        let not_started = self.total - self.migrated - self.running.len();
+        let not_started = self.total - self.migrated.len() - self.running.len();
         let total = plural(self.total, "topic");
         format!(
             "{} of {total} migrated, {} in progress, {not_started} not started",
-            self.migrated,
+            self.migrated.len(),
             self.running.len()
         )
     }

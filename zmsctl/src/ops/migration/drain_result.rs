@@ -49,6 +49,11 @@ impl TopicCounts {
         counts
     }
 
+    /// Adds the topics that an earlier command of the same drain has migrated.
+    pub(crate) fn after(self, earlier: u64) -> Self {
+        Self { all: self.all + earlier, moved: self.moved + earlier, ..self }
+    }
+
     /// Returns the error unless every topic has migrated and is verified. `summary` counts those that have
     /// migrated.
     pub(crate) fn failure(self, summary: &str) -> Option<CommandError> {

@@ -1,0 +1,197 @@
+//! `zmsctl cluster drain`.
+
+mod choices;
+mod plan;
+mod report;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use clap::Args;
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::AdminError,
+    migration::{
+        Blocker, Check, ClusterDrain, DrainOptions, MigrationError, Migrator, TopicDrain, TopicState,
+        presence::Subject,
+    },
+};
+
+use self::choices::{Choices, Given};
+use crate::{
+    context::{Context, Output},
+    error::CommandError,
+    foreground::drain_monitor::{Style, not_started, watch},
+    ops::{
+        migration::drain_job::DrainJob,
+        placement::{LoadRow, spread::Spread},
+    },
+    output::{placement, print::note, view::View},
+    signal::Interrupt,
+    text::sanitize,
+    time::now_ms,
+};
+
+pub(crate) const EXAMPLES: &str = "\
+Examples:
+  zmsctl cluster drain a --to b --plan            # the decisions, the groups and what stays; changes nothing
+  zmsctl cluster drain a --to b --copy-history-of prices
+  zmsctl cluster drain a --to-pool main           # each topic goes to the cluster with the lowest load
+  zmsctl migrate status                           # in another shell: the progress, and what it waits for
+  zmsctl cluster drain a                          # continues with the stored options, from any host
+
+After Ctrl-C, no more migrations start and the running ones complete. A second Ctrl-C stops immediately.
+";
+
+#[derive(Debug, Args)]
+pub(crate) struct DrainArgs {
+    /// The source cluster.
+    name: ClusterName,
+    /// Only run the preflight checks, and print what must be decided.
+    #[arg(long)]
+    plan: bool,
+    #[command(flatten)]
+    given: Given,
+}
+
+/// A drain with the options that apply, whether they were given or stored.
+struct Drain<'a> {
+    context: &'a Context,
+    from: &'a ClusterName,
+    /// The words from which `choices` were parsed.
+    words: Vec<String>,
+    choices: Choices,
+}
+
+impl DrainArgs {
+    pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
+        if self.plan {
+            return Box::pin(self.resolve(context).await?.plan()).await;
+        }
+        let mut interrupt = Interrupt::install()?;
+        let drain =
+            interrupt.cancellable(self.resolve(context)).await.unwrap_or_else(|| Err(not_started()))?;
+        Box::pin(drain.run(interrupt)).await
+    }
+
+    async fn resolve<'a>(&'a self, context: &'a Context) -> Result<Drain<'a>, CommandError> {
+        let from = &self.name;
+        let mut words = self.given.0.clone();
+        if !Choices::parse(&words)?.has_target() {
+            let stored = DrainJob::read(&*context.registry().await?, from).await.map_err(AdminError::from)?;
+            words = [stored.unwrap_or_default().options, words].concat();
+        }
+        let choices = Choices::parse(&words)?;
+        if !choices.has_target() {
+            let reason =
+                format!("{from} has no unfinished drain to continue; start one with --to or --to-pool");
+            return Err(CommandError::Usage(reason));
+        }
+        if words != self.given.0 && context.output() == Output::Table {
+            note(&sanitize(&format!("continuing the drain of {from} with {}", words.join(" "))));
+        }
+        for cluster in choices.to.iter().chain([from]) {
+            context.admin().await?.cluster(cluster).await?;
+        }
+        Ok(Drain { context, from, words, choices })
+    }
+}
+
+impl Drain<'_> {
+    async fn run(&self, mut interrupt: Interrupt) -> Result<View, CommandError> {
+        let started = interrupt.cancellable(Box::pin(self.start())).await;
+        let Started { migrator, drain, unplaced, earlier } = started.unwrap_or_else(|| Err(not_started()))?;
+        let style = Style::Cluster { earlier: earlier.len() as u64 };
+        let (mut ended, preflights) = tokio::select! {
+            watched = watch(drain, &mut interrupt, self.context.output(), style) => watched?,
+            never = migrator.show_presence(Subject::Drain(self.from)) => match never {},
+        };
+        ended.topics.extend(unplaced.into_iter().map(|(topic, reason)| {
+            let refusal = MigrationError::Refused(vec![Blocker::Check(Box::new(reason))]);
+            TopicDrain { topic, state: TopicState::Failed(refusal) }
+        }));
+        Box::pin(self.report(&ended, &preflights, &earlier)).await
+    }
+
+    async fn start(&self) -> Result<Started, CommandError> {
+        let migrator = self.migrator().await?;
+        let each = self.choices.options(self.context).await?(self.choices.to.as_ref().unwrap_or(self.from));
+        let options = DrainOptions::new(each).concurrency(self.choices.concurrency.get().into());
+        let spread = self.spread(&migrator).await?;
+        let earlier = self.store().await?;
+        let Some(Spread { targets, unplaced, loads }) = spread else {
+            let drain = migrator.drain_cluster(self.from, options);
+            return Ok(Started { migrator, drain, unplaced: BTreeMap::new(), earlier });
+        };
+        if self.context.output() == Output::Table {
+            note(describe_loads(&loads).trim_end());
+        }
+        Ok(Started { drain: migrator.start_each(targets, options), migrator, unplaced, earlier })
+    }
+
+    /// Stores the drain, and returns those of its topics that earlier commands have migrated.
+    async fn store(&self) -> Result<Vec<String>, CommandError> {
+        let admin = self.context.admin().await?;
+        let registry = &**admin.registry();
+        let mut topics: BTreeSet<_> = admin
+            .topics()
+            .await?
+            .into_iter()
+            .filter(|entry| matches!(&entry.meta, Ok(Some(topic)) if topic.cluster == *self.from))
+            .map(|entry| entry.name)
+            .collect();
+        let mut earlier = Vec::new();
+        if let Some(job) = DrainJob::read(registry, self.from).await.map_err(AdminError::from)? {
+            let status = job.status(&admin, self.from).await?;
+            if !status.coordinators.is_empty() {
+                self.warn(&format!("this drain is also {}", status.coordinators.describe()));
+            }
+            earlier = status.migrated;
+            topics.extend(status.job.topics);
+        }
+        let to = self.choices.to.as_ref().map(ToString::to_string);
+        let job = DrainJob { to, options: self.words.clone(), last_run_at_ms: now_ms(), topics };
+        // The migrations do not need the node, and an emergency must not fail for it.
+        if let Err(error) = job.store(registry, self.from).await {
+            self.warn(&format!("other operators will not see this drain: {error}"));
+        }
+        Ok(earlier)
+    }
+
+    fn warn(&self, warning: &str) {
+        note(&match self.context.output() {
+            Output::Table => format!("warning: {warning}"),
+            Output::Json => serde_json::json!({ "warning": warning }).to_string(),
+        });
+    }
+
+    /// Returns `None` for a drain to one cluster.
+    async fn spread(&self, migrator: &Migrator) -> Result<Option<Spread>, CommandError> {
+        let Some(pool) = &self.choices.to_pool else { return Ok(None) };
+        self.choices.flags.refuse_forced("--to-pool")?;
+        let options = self.choices.options(self.context).await?;
+        Spread::plan(self.context, migrator, (self.from, pool), options).await.map(Some)
+    }
+
+    async fn migrator(&self) -> Result<Migrator, CommandError> {
+        Ok(self.choices.timing.migrator(self.context).await?.copy_rate(self.choices.flags.copy_rate))
+    }
+
+    /// Names the target for a sentence.
+    fn destination(&self) -> String {
+        let pool =
+            || format!("other clusters of pool {}", self.choices.to_pool.as_deref().unwrap_or_default());
+        self.choices.to.as_ref().map_or_else(pool, ClusterName::to_string)
+    }
+}
+
+struct Started {
+    migrator: Migrator,
+    drain: ClusterDrain,
+    /// The topics for which the pool has no room.
+    unplaced: BTreeMap<TopicName, Check>,
+    earlier: Vec<String>,
+}
+
+fn describe_loads([before, after]: &[Vec<LoadRow>; 2]) -> String {
+    format!("Before:\n{}After:\n{}", placement::loads(before), placement::loads(after))
+}
