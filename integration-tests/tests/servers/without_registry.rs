@@ -11,13 +11,13 @@ use std::{
 
 use parking_lot::Mutex;
 use zms_integration_tests::{
-    cli::{Deployment, Operator, Repeating, assert_contains, assert_found, check},
+    cli::{Deployment, Operator, Repeating, assert_contains, assert_found, check, deployment},
     kafka::{commit, read_payloads},
     recorder::Recorder,
     services::Shared,
     wait::{TIMEOUT, await_some, await_that, block_on},
 };
-use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, Subscription, Zms, consumer::Exhausted};
+use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, Subscriber, Subscription, Zms, consumer::Exhausted};
 
 fn connect_directly() -> Zms {
     block_on(Zms::builder().kafka(Shared::get().a().bootstrap()).connect()).unwrap()
@@ -129,4 +129,68 @@ fn doctor_says_beforehand_which_records_the_sdk_would_replay() {
         finding["action"].as_str().unwrap().split('`').nth(1).unwrap().strip_prefix("zmsctl ").unwrap(),
     );
     assert!(!doctor().to_string().contains("has no offset on"));
+}
+
+fn subscribe_directly(
+    fixture: &Deployment<'_>,
+    options: fn(Subscriber) -> Subscriber,
+) -> (Subscription, Recorder) {
+    let calls = Recorder::new();
+    let subscriber = connect_directly().subscribe(&fixture.topic).topics([&fixture.topic]);
+    (block_on(calls.join(options(subscriber))), calls)
+}
+
+#[test]
+fn a_broadcast_instance_that_has_not_joined_blocks_a_migration() {
+    let fixture = deployment("");
+    let (_instance, _) = subscribe_directly(&fixture, |subscriber| subscriber.broadcast().instance_id("one"));
+    await_that("it has committed", || {
+        fixture.done("produce $T new --partition 0");
+        fixture.committed(fixture.source(), "$T.one").is_some()
+    });
+    check(
+        &fixture.migrate("--plan -o json").expect(5).json(),
+        "block",
+        &fixture.expand("plain group $T.one"),
+    );
+}
+
+#[test]
+fn a_service_with_retries_is_not_ready_before_its_retry_topic() {
+    let fixture = deployment("");
+    fixture.done("group add $T --topic $T --retries");
+    let (service, _) = subscribe_directly(&fixture, |subscriber| subscriber);
+    let plan = fixture.migrate("--accept-restarts --plan -o json").expect(5).json();
+    assert_contains(check(&plan, "block", "without a registry")["remedy"].as_str().unwrap(), "ZMS_ZK");
+    block_on(service.shutdown(TIMEOUT)).unwrap();
+
+    fixture.delete_offsets(fixture.source(), "$T");
+    fixture.run_job(fixture.source(), "$T", "$T");
+    fixture.run_job(fixture.source(), "retry.$T", "retry.$T");
+    fixture.done("produce retry.$T waiting");
+    let migration = fixture.start("");
+    await_that("only the retries are left", || {
+        fixture.plain_group("$T")["detail"].as_str().is_some_and(|it| it.contains("not ready for retry."))
+    });
+    fixture.run_job(fixture.source(), "retry.$T", "retry.$T");
+    migration.wait().expect(0);
+    fixture.expect_state("$T", "ready");
+}
+
+#[test]
+fn a_service_that_is_rolled_back_after_a_migration_is_told_to_return() {
+    let fixture = deployment("");
+    fixture.done("group add $T --topic $T");
+    let joined = fixture.consume("$T");
+    fixture.produce("old\n");
+    fixture.migrate("").expect(0);
+    fixture.done("produce $T new --partition 0");
+    await_that("it has committed on the target", || {
+        fixture.committed(fixture.target(), "$T").is_some_and(|(offset, _)| offset == 1)
+    });
+    joined.stop().expect(0);
+
+    let _rolled_back = subscribe_directly(&fixture, |subscriber| subscriber);
+    fixture.run("migrate wait $T --until moved --timeout 1ms").expect(33);
+    assert_contains(fixture.expect_state("$T", "ready")["remedy"].as_str().unwrap(), "ZMS_ZK");
 }

@@ -112,7 +112,7 @@ impl PendingBinding {
         };
         let mut binding = (self.0)(request).await?;
         if let Some(registry) = &binding.registry {
-            if registry.is_direct && !is_manual_assign {
+            if registry.is_direct {
                 options.client_id = client_id::without_registry(&options.client_id);
             }
             let linked = registry.links.current().dead_letters;

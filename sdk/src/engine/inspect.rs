@@ -130,13 +130,18 @@ pub struct BrokerMember {
 }
 
 impl BrokerMember {
+    /// Returns whether the member uses this SDK with only a Kafka address.
+    pub(crate) fn is_without_registry(&self) -> bool {
+        super::client_id::is_without_registry(&self.client_id)
+    }
+
     /// Returns whether its client id is the default of another client library, or that of this SDK without a
     /// registry, which follows a migration no better.
     pub(crate) fn is_of_other_library(&self) -> bool {
         let id = self.client_id.as_str();
         let is_java = id.starts_with("consumer-") && id.ends_with(|last: char| last.is_ascii_digit());
         is_java
-            || super::client_id::is_without_registry(id)
+            || self.is_without_registry()
             || ["rdkafka", "sarama", "kgo", "kafkajs", "console-consumer"].contains(&id)
             || ["kafka-python-", "aiokafka-", "connector-consumer-"]
                 .iter()

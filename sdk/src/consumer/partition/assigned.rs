@@ -57,6 +57,8 @@ pub(crate) struct SubscriptionShared {
     pub(crate) prefetch: Arc<PrefetchBudget>,
     pub(crate) epochs: AtomicU64,
     pub(crate) drain_limit: Duration,
+    /// The commits must say that the reader has no registry.
+    pub(crate) marks_commits: bool,
     // Locked only to change or clone the set, which is nearly always empty.
     pub(crate) pauses: Mutex<Paused>,
     /// For offsets that are not committed to the broker.
@@ -80,6 +82,7 @@ impl SubscriptionShared {
             prefetch: Arc::default(),
             epochs: AtomicU64::new(1),
             drain_limit,
+            marks_commits: false,
             pauses: Mutex::default(),
             offset_stores,
             read_limits: Mutex::default(),
@@ -207,7 +210,7 @@ impl AssignedPartitions {
         policy: StartOffsetPolicy,
         max_poll_interval: Duration,
     ) -> Self {
-        let committer = OffsetCommitter::new(Arc::clone(&shared.stats));
+        let committer = OffsetCommitter::new(Arc::clone(&shared.stats), shared.marks_commits);
         // The registry may set a shorter poll interval than the application's options assume.
         let drain_limit = shared.drain_limit.min(max_poll_interval / 2);
         let read_limits = shared.read_limits.lock().clone();

@@ -130,6 +130,8 @@ fn prepare(
     let offset_stores = options.mode.offset_stores().map_err(invalid)?;
     let shared = SubscriptionShared {
         prefetch: Arc::new(PrefetchBudget::of_buffer(options.buffer.bytes)),
+        marks_commits: options.mode.is_manual_assign()
+            && crate::engine::client_id::is_without_registry(&options.client_id),
         ..SubscriptionShared::new(options.drain_limit, offset_stores, options.mode.tags.clone())
     };
     let sink = options.dead_letters.clone().or(dead_letters);

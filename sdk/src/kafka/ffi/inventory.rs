@@ -145,6 +145,8 @@ unsafe fn add_offsets(
         let committer = if tag.is_some_and(|tag| tag.is_of_plain_group()) {
             // No client of the group has written it.
             Committer::Unknown
+        } else if CommitMetadata::is_without_registry(&commit.metadata) {
+            Committer::Other
         } else if CommitMetadata::decode(commit.offset, &commit.metadata).is_some() {
             Committer::Sdk
         } else if epoch >= 0 || !commit.metadata.is_empty() {

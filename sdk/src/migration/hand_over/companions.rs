@@ -1,7 +1,8 @@
 //! Checks the other topics of a plain group, because all of its consumers use one cluster.
 
 use zms_core::{
-    metadata::name::{ClusterName, TopicName},
+    consumer::retry_topic,
+    metadata::name::{ClusterName, GroupName, TopicName},
     migration::hand_over::Progress,
 };
 
@@ -71,7 +72,26 @@ impl Inquiry<'_> {
             };
             found.unfinished.extend((!is_finished).then(|| topic.clone()));
         }
+        found.unfinished.extend(self.unfinished_retries(&group.name, to).await?);
         Ok(found)
+    }
+
+    /// Returns the group's retry topic if a reader without a registry has yet to finish it. That reader has a
+    /// group of its own, but is part of the same process.
+    async fn unfinished_retries(
+        &self,
+        group: &str,
+        to: &ClusterName,
+    ) -> Result<Option<TopicName>, MigrationError> {
+        let names = GroupName::new(group).and_then(|group| retry_topic::names_for(&group));
+        let Ok((topic, reader)) = names else { return Ok(None) };
+        let reader = Inquiry::new(self.shared, &topic).only_group(reader.as_str()).read().await?.pop();
+        let is_finished = reader.is_none_or(|reader| match reader.progress() {
+            Progress::Ready(cluster) => cluster == *to,
+            Progress::Moved => reader.group.runs_on == *to || reader.group.is_dismissed,
+            _ => reader.group.is_dismissed,
+        });
+        Ok((!is_finished).then_some(topic))
     }
 }
 

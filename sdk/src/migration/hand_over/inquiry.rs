@@ -8,11 +8,11 @@ use std::{
 use futures_util::future::join_all;
 use zms_core::{
     metadata::{
-        name::{ClusterName, TopicName},
+        name::{ClusterName, GroupName, TopicName},
         path,
     },
     migration::{
-        Check, ObservedState, Versioned,
+        Check, GroupRecord, GroupState, ObservedState, Versioned,
         hand_over::{Copies, PlainGroup, Progress, Route},
     },
 };
@@ -158,7 +158,12 @@ impl<'a> Inquiry<'a> {
             for (name, found) in scan.users_of(self.topic) {
                 let is_new = self.includes(name) && groups.iter().all(|it| it.group.name != *name);
                 if is_new && scan.is_plain(self.shared, bindings, name).await? {
-                    groups.push(Tracked::new(PlainGroup::found(name.clone(), cluster, route), None, route));
+                    let mut tracked =
+                        Tracked::new(PlainGroup::found(name.clone(), cluster, route), None, route);
+                    if *cluster != route.home && self.has_followed(name, route).await? {
+                        tracked.group.note_earlier_move();
+                    }
+                    groups.push(tracked);
                 }
                 let tracked =
                     groups.iter_mut().find(|it| it.group.name == *name && it.group.runs_on == *cluster);
@@ -173,6 +178,18 @@ impl<'a> Inquiry<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the last migration has moved the group while its consumers read the registry.
+    async fn has_followed(&self, name: &str, route: &Route) -> Result<bool, RegistryError> {
+        let Ok(name) = GroupName::new(name) else { return Ok(false) };
+        let (registry, path) = (&self.shared.registry, path::migration_group(self.topic, &name));
+        let record =
+            registry.read(&path).await?.and_then(|node| GroupRecord::parse(&path, &node.data).ok()?);
+        let has_moved = record.is_some_and(|record| {
+            record.state == GroupState::Moved && route.last_migration() == Some(record.id.as_str())
+        });
+        Ok(has_moved && registry.has_had_children(&path::group(&name)).await?)
     }
 
     async fn read_brokers(&self, groups: &mut [Tracked]) {

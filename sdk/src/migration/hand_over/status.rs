@@ -13,7 +13,7 @@ use super::{
     inquiry::{Inquiry, Tracked},
 };
 use crate::{
-    engine::inspect::ReadAccess,
+    engine::inspect::{BrokerMember, ReadAccess},
     migration::{
         MigrationError, json,
         text::{doctor, first_few, member_name, records},
@@ -214,6 +214,13 @@ impl Inquiry<'_> {
         );
         let has_state = group.topics.iter().any(|topic| is_internal_to(&group.name, topic));
         let mut remedy = format!("restart it {restart}");
+        if tracked
+            .described
+            .get(on)
+            .is_some_and(|it| it.members.iter().any(BrokerMember::is_without_registry))
+        {
+            remedy.push_str(" in ZMS_KAFKA, or with ZMS_ZK in its place");
+        }
         if has_state {
             remedy.push_str(" and an empty state directory");
         }

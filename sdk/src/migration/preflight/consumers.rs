@@ -15,6 +15,7 @@ use crate::{
 pub(super) const NAME: &str = "consumers";
 pub(super) const CONSEQUENCE: &str = "would stay on the source and receive no new records, without any error";
 pub(super) const REMEDY: &str = "stop those consumers, or port them to this SDK with a registered group";
+pub(super) const JOIN: &str = "replace ZMS_KAFKA with ZMS_ZK in those instances";
 pub(super) const LIMIT: &str = "consumers that neither join a group nor commit";
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Longer than the default `group.initial.rebalance.delay.ms`.

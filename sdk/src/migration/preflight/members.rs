@@ -11,7 +11,7 @@ use zms_core::{
 
 use super::{
     activity::commits_advance,
-    consumers::{CONSEQUENCE, NAME, POLL_INTERVAL, stranded},
+    consumers::{CONSEQUENCE, JOIN, NAME, POLL_INTERVAL, stranded},
     context::Context,
 };
 use crate::{
@@ -77,9 +77,13 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
             first.0 == labels && !offsets.is_empty() && !first.1.is_empty() && first.1 != offsets;
         let is_accepted = context.options.accepts(Risk::StrandedConsumers);
         if kinds.contains(&Committer::Other) || has_committed || is_accepted || Instant::now() >= deadline {
-            return Some(stranded(format!(
+            let mut check = stranded(format!(
                 "group {name} has members without a registration ({labels}), which {CONSEQUENCE}"
-            )));
+            ));
+            if unexplained.iter().all(|member| member.is_without_registry()) {
+                check.remedy = Some(JOIN.to_owned());
+            }
+            return Some(check);
         }
         // Only its session's expiry tells a killed member from an idle one.
         sleep(POLL_INTERVAL).await;

@@ -9,11 +9,12 @@ use zms_core::{
 use super::{
     activity::runs_without_members,
     backlog,
-    consumers::{LIMIT, NAME},
+    consumers::{JOIN, LIMIT, NAME},
     context::Context,
     groups::PlannedGroup,
     linked, members,
 };
+use crate::engine::inspect::BrokerMember;
 use crate::migration::{
     MigrationError,
     hand_over::{CHECK, Inquiry, Tracked, is_internal_to, is_return, other_topics, store},
@@ -208,6 +209,13 @@ async fn obstacle(context: &Context<'_>, tracked: &Tracked, is_running: bool) ->
         return (is_running && is_held)
             .then(|| stranding(detail, "stop those consumers until the cutover".to_owned()));
     }
+    if writes_failure_topics(context, tracked) {
+        let detail = format!(
+            "group {name} has members without a registry, which could not store their retries or dead letters \
+             behind the fence"
+        );
+        return Some(stranding(detail, JOIN.to_owned()));
+    }
     let namesake = context.clusters.group(target, name).await.map(|it| other_topics(group, topic, &it));
     if let Some(topics) = namesake.ok().filter(|it| !it.is_empty() && !group.has_used(target)) {
         let detail = format!(
@@ -232,6 +240,16 @@ async fn obstacle(context: &Context<'_>, tracked: &Tracked, is_running: bool) ->
         let add = format!("zmsctl group add {} --topic {topic}", shell_quoted(name));
         stranding(detail, format!("run it first, or make the migration wait for it: {add}"))
     })
+}
+
+/// Returns whether members with only a Kafka address write to topics that migrate with this one. They need
+/// those topics to finish their backlog on the source.
+fn writes_failure_topics(context: &Context<'_>, Tracked { group, described, .. }: &Tracked) -> bool {
+    let entry = context.state.groups.iter().find(|(name, _)| name.as_str() == group.name);
+    let has_links =
+        entry.is_some_and(|(_, it)| it.value.retry_topic.is_some() || it.value.dead_letter_topic.is_some());
+    let members = described.get(&group.runs_on).map_or(&[][..], |found| &found.members);
+    has_links && members.iter().any(BrokerMember::is_without_registry)
 }
 
 /// Names the group's topics that [`linked`] cannot cover: the unregistered ones and the internal ones.

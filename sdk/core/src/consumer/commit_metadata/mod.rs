@@ -5,7 +5,7 @@
 //! and must not change:
 //!
 //! ```text
-//! zms1 start:<id> done:<base64url> topic:<id>@<offset> since:<ms>/<partitions>
+//! zms1 start:<id> done:<base64url> topic:<id>@<offset> since:<ms>/<partitions> unregistered
 //! ```
 //!
 //! Words are separated by spaces. The first is the version, and readers ignore words that they do not know. Other
@@ -33,6 +33,9 @@ const DONE: &str = "done:";
 const PLAIN_START: &str = "bAAAzms1PlainStartOffset";
 /// Version 0.1.4 gives a plain group's start offset this id in the word format.
 const RELEASED_PLAIN_START: &str = "plain";
+/// Marks the commits of a reader that has no registry. Brokers list no member for a broadcast instance or a
+/// standalone reader, so nothing else shows that it cannot follow a migration.
+const WITHOUT_REGISTRY: &str = "unregistered";
 /// Longer metadata is ignored. Brokers accept 4,096 bytes by default.
 const MAX_METADATA_LEN: usize = 64 << 10;
 
@@ -105,6 +108,18 @@ impl StartTag {
 }
 
 impl CommitMetadata {
+    /// Marks encoded metadata as that of a reader without a registry.
+    #[doc(hidden)]
+    pub fn mark_without_registry(text: &str) -> String {
+        format!("{} {WITHOUT_REGISTRY}", if text.is_empty() { VERSION } else { text })
+    }
+
+    /// Returns whether metadata has the [mark](Self::mark_without_registry).
+    #[doc(hidden)]
+    pub fn is_without_registry(text: &str) -> bool {
+        text.split_ascii_whitespace().any(|word| word == WITHOUT_REGISTRY)
+    }
+
     /// Encodes the metadata for a commit of `position` in at most `limit` ASCII bytes. If the done offsets do not all
     /// fit, the lowest are kept. Returns an empty string if there is nothing to encode or nothing fits.
     pub fn encode(&self, position: i64, limit: usize) -> String {

@@ -57,6 +57,13 @@ impl PlainGroup {
         }
     }
 
+    /// Notes that the group had followed the topic to its cluster before it was found on the former one, as
+    /// after the rollback of a service. Its own offsets there apply.
+    pub fn note_earlier_move(&mut self) {
+        self.current.start = Start::Kept;
+        self.current.was_used = true;
+    }
+
     /// Adds the moves of the topic that the positions do not reflect yet.
     pub fn follow(&mut self, route: &Route) {
         for arrival in route.arrivals_after(&self.migration) {

@@ -38,6 +38,11 @@ pub struct Route {
 }
 
 impl Route {
+    /// Returns the id of the last migration that has cut over.
+    pub fn last_migration(&self) -> Option<&str> {
+        self.arrivals.last().map(|arrival| arrival.id.as_str())
+    }
+
     /// Combines the nodes of a topic whose entry names `cluster`.
     pub fn new(cluster: ClusterName, record: &Record, offsets: &CutoverOffsets, history: &History) -> Self {
         // A migration that is forced ends its copy early.

@@ -20,7 +20,10 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 use tracing::{debug, warn};
-use zms_core::consumer::{commit_metadata::CommitContext, tracker::OffsetCommit};
+use zms_core::consumer::{
+    commit_metadata::{CommitContext, CommitMetadata},
+    tracker::OffsetCommit,
+};
 
 use super::{assigned::AssignedPartitions, epoch::PartitionEpoch, timer::Timer};
 use crate::{
@@ -45,6 +48,8 @@ pub(crate) struct OffsetCommitter {
     /// Set once the broker has rejected metadata as too large.
     omit_metadata: AtomicBool,
     common_metadata: Mutex<CommitContext>,
+    /// The commits are those of a reader that has neither a registry nor a membership.
+    is_without_registry: bool,
 }
 
 struct CommitRequest {
@@ -60,8 +65,13 @@ enum Offsets {
 }
 
 impl OffsetCommitter {
-    pub(crate) fn new(stats: Arc<Stats>) -> Self {
-        Self { stats, omit_metadata: AtomicBool::new(false), common_metadata: Mutex::default() }
+    pub(crate) fn new(stats: Arc<Stats>, is_without_registry: bool) -> Self {
+        Self {
+            stats,
+            is_without_registry,
+            omit_metadata: AtomicBool::new(false),
+            common_metadata: Mutex::default(),
+        }
     }
 
     /// Commits the due offsets of `epochs` and waits for the response.
@@ -117,10 +127,12 @@ impl OffsetCommitter {
 
     fn encode(&self, request: &CommitRequest) -> Vec<CommittedOffset> {
         let context = if self.sends_metadata() { *self.common_metadata() } else { CommitContext::default() };
-        let offsets = request.commits.iter().map(|(epoch, commit)| CommittedOffset {
-            partition: epoch.partition,
-            offset: commit.offset,
-            metadata: context.append_to(commit.offset, &commit.metadata),
+        let offsets = request.commits.iter().map(|(epoch, commit)| {
+            let mut metadata = context.append_to(commit.offset, &commit.metadata);
+            if self.is_without_registry && self.sends_metadata() {
+                metadata = CommitMetadata::mark_without_registry(&metadata);
+            }
+            CommittedOffset { partition: epoch.partition, offset: commit.offset, metadata }
         });
         offsets.collect()
     }
