@@ -1,6 +1,7 @@
 //! Runs a coordinator: reads the registry, queries the brokers and executes each step.
 
 use std::{
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -248,6 +249,7 @@ impl Driver {
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
                 Step::Wait(blockers) => match partitions {
                     Some(request) => self.request_partitions(&request).await?,
+                    None if self.skip_dismissed(&state, &blockers).await => {}
                     None => self.wait(&state, &blockers).await,
                 },
                 Step::Done(ending) => {
@@ -399,6 +401,27 @@ impl Driver {
             Err(error) => return Err(error),
         }
         Ok(true)
+    }
+
+    /// Stops waiting for the registered groups whose records an operator has given up. Returns `true` if there
+    /// is a new one.
+    async fn skip_dismissed(&mut self, state: &ObservedState, blockers: &[Blocker]) -> bool {
+        let awaited = blockers.iter().filter_map(|blocker| match blocker {
+            Blocker::GroupBehind { group, .. } | Blocker::BacklogUnchecked { group, .. } => Some(group),
+            _ => None,
+        });
+        let mut awaited: BTreeSet<_> = awaited.collect();
+        // A consumer that registers shows that the group is alive, whatever was said of it before.
+        awaited.retain(|group| state.members.get(*group).is_none_or(BTreeMap::is_empty));
+        awaited.retain(|group| !self.coordinator.permits().skip.contains(group));
+        let mut has_skipped = false;
+        for group in awaited {
+            if store::is_dismissed(&self.shared, &self.topic, group.as_str()).await.unwrap_or(false) {
+                self.coordinator.skip_group(group.clone());
+                has_skipped = true;
+            }
+        }
+        has_skipped
     }
 
     /// Returns `true` if `state` is outdated afterwards.

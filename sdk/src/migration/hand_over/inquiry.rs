@@ -37,7 +37,7 @@ pub(in crate::migration) struct Inquiry<'a> {
     pub(super) scans: Vec<(ClusterName, Arc<GroupScan>)>,
     reads_settled: bool,
     only_cluster: Option<&'a ClusterName>,
-    only_group: Option<&'a str>,
+    pub(super) only_groups: Option<Vec<String>>,
 }
 
 /// One group with its facts.
@@ -65,7 +65,7 @@ impl<'a> Inquiry<'a> {
     /// Covers the remembered groups, and asks the brokers only about those that have yet to follow the topic,
     /// or could return to a former copy.
     pub(in crate::migration) fn new(shared: &'a Shared, topic: &'a TopicName) -> Self {
-        Self { shared, topic, scans: Vec::new(), reads_settled: false, only_cluster: None, only_group: None }
+        Self { shared, topic, scans: Vec::new(), reads_settled: false, only_cluster: None, only_groups: None }
     }
 
     pub(in crate::migration) fn searching(mut self, cluster: &ClusterName, scan: Arc<GroupScan>) -> Self {
@@ -88,8 +88,12 @@ impl<'a> Inquiry<'a> {
         Self { only_cluster: Some(cluster), ..self }
     }
 
-    pub(super) fn only_group(self, name: &'a str) -> Self {
-        Self { only_group: Some(name), ..self }
+    pub(super) fn only_group(self, name: &str) -> Self {
+        self.only_groups(vec![name.to_owned()])
+    }
+
+    pub(super) fn only_groups(self, names: Vec<String>) -> Self {
+        Self { only_groups: Some(names), ..self }
     }
 
     pub(super) fn on<'b>(&'b self, cluster: &'b ClusterName) -> TopicCopy<'b> {
@@ -106,8 +110,8 @@ impl<'a> Inquiry<'a> {
 
     pub(super) async fn read_with_obsolete(&self) -> Result<Vec<Tracked>, MigrationError> {
         // A node that is newer than the route would have to be moved backwards.
-        let mut stored = store::groups::<PlainGroup>(self.shared, self.topic).await?;
-        stored.retain(|it| self.includes(&it.value.name));
+        let stored =
+            store::groups::<PlainGroup>(self.shared, self.topic, self.only_groups.as_deref()).await?;
         if stored.is_empty() && self.scans.iter().all(|(_, scan)| scan.users_of(self.topic).is_empty()) {
             return Ok(Vec::new());
         }
@@ -145,7 +149,7 @@ impl<'a> Inquiry<'a> {
     }
 
     pub(super) fn includes(&self, name: &str) -> bool {
-        self.only_group.is_none_or(|only| only == name)
+        self.only_groups.as_ref().is_none_or(|names| names.iter().any(|only| only == name))
     }
 
     async fn search(

@@ -7,6 +7,7 @@
 mod brokers;
 mod companions;
 mod discovery;
+mod dismissal;
 mod growth;
 mod inquiry;
 mod share_groups;
@@ -16,7 +17,11 @@ pub(super) mod store;
 mod update;
 pub(super) mod upkeep;
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+    time::Duration,
+};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{
@@ -36,11 +41,11 @@ pub(super) use self::{
     inquiry::{Inquiry, Tracked, is_return},
 };
 pub use self::{
+    dismissal::{Activity, Reader},
     growth::NEW_PARTITIONS,
     status::{HandOver, Restart, State},
 };
 use super::{MigrationError, Migrator, inventory::SCAN_AGE};
-use crate::registry::port::RegistryError;
 
 /// The name of the preflight check that says that a topic has plain groups, or may have some.
 pub const CHECK: &str = "hand-over";
@@ -89,11 +94,18 @@ impl Migrator {
             let scan = shared.scans.get(&shared.clusters, source, SCAN_AGE).await;
             inquiry = inquiry.searching(source, scan);
         }
-        match inquiry.update().await {
-            Ok(()) | Err(MigrationError::Registry(RegistryError::Denied { .. })) => {}
-            Err(error) => return Err(error),
-        }
-        Ok((inquiry.states().await?, inquiry.gaps().collect()))
+        Ok((inquiry.updated_states().await?, inquiry.gaps().collect()))
+    }
+
+    /// Like [`follow_hand_overs`](Self::follow_hand_overs), and reads no other group.
+    #[doc(hidden)]
+    pub async fn follow_groups(
+        &self,
+        topic: &TopicName,
+        groups: &[String],
+    ) -> Result<Vec<HandOver>, MigrationError> {
+        let groups = BTreeSet::from_iter(groups).into_iter().cloned().collect();
+        Inquiry::new(&self.shared.patient_once(), topic).only_groups(groups).updated_states().await
     }
 
     /// Lists the topics that remember a plain group or a share group.

@@ -39,8 +39,8 @@ impl Inquiry<'_> {
 
     async fn share_groups_with_obsolete(&self) -> Result<Vec<TrackedShare>, MigrationError> {
         // A node that is newer than the route would have to be moved backwards.
-        let mut stored = store::groups::<ShareGroup>(self.shared, self.topic).await?;
-        stored.retain(|node| self.includes(&node.value.name));
+        let stored =
+            store::groups::<ShareGroup>(self.shared, self.topic, self.only_groups.as_deref()).await?;
         if stored.is_empty() && self.scans.iter().all(|(_, scan)| scan.unlisted.is_empty()) {
             return Ok(Vec::new());
         }

@@ -277,7 +277,11 @@ impl Inquiry<'_> {
                 (format!("its progress on {cluster} cannot be read: {reason}"), remedy)
             }
             Uncertainty::LostCommits => {
-                (format!("its offsets on {cluster} have expired or were deleted"), ask_owner)
+                let bulk = "`zmsctl migrate dismiss --state deleted` gives up all such groups";
+                (
+                    format!("its offsets on {cluster} have expired or were deleted"),
+                    format!("{bulk}. Or, {ask_owner}"),
+                )
             }
             Uncertainty::Bypassed => (
                 format!(

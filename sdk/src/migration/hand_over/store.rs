@@ -50,14 +50,20 @@ impl Remembered for ShareGroup {
     }
 }
 
+/// Reads the nodes of the groups named in `only`, or of all.
 pub(super) async fn groups<G: Remembered>(
     shared: &Shared,
     topic: &TopicName,
+    only: Option<&[String]>,
 ) -> Result<Vec<Versioned<G>>, MigrationError> {
-    let parent = path::migration(topic);
-    let children = shared.registry.children(&parent).await?.unwrap_or_default();
-    let nodes = children.iter().filter(|child| G::IS_NODE(child));
-    let reads: Vec<_> = nodes.map(|child| read(shared, format!("{parent}/{child}"), G::PARSE)).collect();
+    let paths: Vec<_> = if let Some(names) = only {
+        names.iter().map(|name| G::PATH(topic, name)).collect()
+    } else {
+        let parent = path::migration(topic);
+        let children = shared.registry.children(&parent).await?.unwrap_or_default();
+        children.iter().filter(|child| G::IS_NODE(child)).map(|child| format!("{parent}/{child}")).collect()
+    };
+    let reads: Vec<_> = paths.into_iter().map(|path| read(shared, path, G::PARSE)).collect();
     Ok(try_join_all(reads).await?.into_iter().flatten().collect())
 }
 

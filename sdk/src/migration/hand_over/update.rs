@@ -11,6 +11,7 @@ use zms_core::{
 };
 
 use super::{
+    HandOver,
     inquiry::{Inquiry, Tracked},
     store,
 };
@@ -48,6 +49,14 @@ impl Inquiry<'_> {
     pub(in crate::migration) async fn update(&self) -> Result<(), MigrationError> {
         self.update_with(|_| ()).await?;
         Box::pin(self.update_share_groups(|_| ())).await
+    }
+
+    /// Updates the groups if this process may write the registry, and returns their states.
+    pub(super) async fn updated_states(&self) -> Result<Vec<HandOver>, MigrationError> {
+        match self.update().await {
+            Ok(()) | Err(MigrationError::Registry(RegistryError::Denied { .. })) => self.states().await,
+            Err(error) => Err(error),
+        }
     }
 
     /// Like [`update`](Self::update) without the share groups, and applies `edit` to each group first.

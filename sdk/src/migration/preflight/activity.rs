@@ -10,7 +10,7 @@ use super::context::Context;
 use crate::engine::inspect::{BrokerGroup, Committer, GroupOffset};
 
 /// Longer than the default `auto.commit.interval.ms`.
-const COMMIT_WINDOW: Duration = Duration::from_secs(6);
+pub(in crate::migration) const COMMIT_WINDOW: Duration = Duration::from_secs(6);
 /// A topic may have hundreds of stopped groups, and each is read this often.
 const COMMIT_POLL_INTERVAL: Duration = Duration::from_secs(2);
 

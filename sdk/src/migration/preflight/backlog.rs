@@ -45,7 +45,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[PartitionEnds]) -> Option<Check> {
     let Context { topic, source, .. } = *context;
     let entry = &context.state.groups.get(group)?.value;
-    let plain = context.plain_group(group.as_str()).await.filter(|it| !it.group.is_dismissed);
+    let plain = context.plain_group(group.as_str()).await;
+    if plain.is_some_and(|plain| plain.group.is_dismissed) {
+        return None;
+    }
     let has_plain_members =
         plain.and_then(|it| it.described.get(source)).is_some_and(|it| !it.members.is_empty());
     if has_plain_members || entry.broadcast || (context.is_running(group) && !entry.suspend) {

@@ -46,9 +46,10 @@ use zms_core::{
 use self::context::Context;
 pub use self::groups::PlannedGroup;
 pub(super) use self::{
-    client_access::NAME as CLIENT_ACCESS, drain_cache::DrainCache, engines::NAME as ENGINES,
-    internal_topic::NAME as INTERNAL_TOPIC, java_entries::recheck_java_entries, linked::preflight_linked,
-    plan::OTHERS as OTHER_CHECKS, reads::NAME as READS, target_owner::NAME as TARGET_OWNER,
+    activity::COMMIT_WINDOW, client_access::NAME as CLIENT_ACCESS, drain_cache::DrainCache,
+    engines::NAME as ENGINES, internal_topic::NAME as INTERNAL_TOPIC, java_entries::recheck_java_entries,
+    linked::preflight_linked, plan::OTHERS as OTHER_CHECKS, reads::NAME as READS,
+    target_owner::NAME as TARGET_OWNER,
 };
 use super::{
     error::MigrationError,

@@ -153,6 +153,12 @@ impl Coordinator {
         self.without_offsets.push(group);
     }
 
+    /// Adds a group to [`SafetyOverrides::skip`].
+    #[doc(hidden)]
+    pub fn skip_group(&mut self, group: GroupName) {
+        self.overrides.skip.push(group);
+    }
+
     /// Returns the coordinator's task.
     pub fn task(&self) -> &Task {
         &self.task

@@ -1,0 +1,179 @@
+//! Finds the plain groups of many topics, and dismisses them together.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use serde::Serialize;
+use tokio::time::sleep;
+use zms_core::{
+    metadata::name::{ClusterName, TopicName},
+    migration::{
+        Check,
+        hand_over::{PlainGroup, Progress, ShareGroup},
+    },
+};
+
+use super::{
+    inquiry::{Inquiry, Tracked},
+    store,
+};
+use crate::{
+    engine::inspect::{BrokerGroup, Committer},
+    migration::{
+        MigrationError, Migrator, inventory::SCAN_AGE, json, preflight::COMMIT_WINDOW, shared::Shared,
+    },
+};
+
+const CONCURRENT_TOPICS: usize = 16;
+
+/// What the brokers show of a group on the cluster where it last ran.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Activity {
+    /// Its coordinator has neither a member nor an offset of it. It was deleted, or its offsets have expired.
+    Deleted,
+    Stopped,
+    /// It is a share group, whose members cannot be read.
+    Share,
+    /// The cluster cannot be read.
+    Unknown,
+    Running,
+}
+
+/// A plain group on one topic, which has not been dismissed there.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Reader {
+    #[serde(serialize_with = "json::text")]
+    pub topic: TopicName,
+    pub group: String,
+    pub activity: Activity,
+    /// It has passed records, or retention has deleted some that it had not read.
+    pub has_missed: bool,
+    /// The offsets that it has not read, on all clusters. `None` if they cannot be counted.
+    pub unread: Option<u64>,
+}
+
+/// The offsets of a group that may run without members, to compare them with later ones.
+type Watched = BTreeMap<(ClusterName, String), BrokerGroup>;
+
+impl Migrator {
+    /// Returns the plain groups of `topics` whose names `selects` accepts, and the reasons why some may be
+    /// missing.
+    #[doc(hidden)]
+    pub async fn plain_readers(
+        &self,
+        topics: &[TopicName],
+        selects: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<(Vec<Reader>, Vec<Check>), MigrationError> {
+        let shared = &self.shared.patient_once();
+        let reads: Vec<_> = topics.iter().map(|topic| readers_of(shared, topic, selects)).collect();
+        let found: Vec<_> = stream::iter(reads).buffered(CONCURRENT_TOPICS).try_collect().await?;
+        let (mut readers, mut watched, mut gaps) = (Vec::new(), Watched::new(), Vec::new());
+        for (of_topic, to_watch, of_scans) in found {
+            readers.extend(of_topic);
+            watched.extend(to_watch);
+            gaps.extend(of_scans.into_iter().filter(|gap| !gaps.contains(gap)).collect::<Vec<_>>());
+        }
+        let advancing = advancing(shared, watched).await;
+        for reader in readers.iter_mut().filter(|reader| advancing.contains(&reader.group)) {
+            reader.activity = Activity::Running;
+        }
+        Ok((readers, gaps))
+    }
+
+    /// Like [`dismiss`](Self::dismiss), for several groups of [`plain_readers`](Self::plain_readers).
+    #[doc(hidden)]
+    pub async fn dismiss_all(&self, topic: &TopicName, groups: Vec<String>) -> Result<(), MigrationError> {
+        let shared = &self.shared.patient();
+        let inquiry = searching(shared, topic).await?.only_groups(groups);
+        inquiry.update_with(PlainGroup::dismiss).await?;
+        inquiry.update_share_groups(ShareGroup::dismiss).await
+    }
+}
+
+/// Covers the groups on the topic's cluster and on the one that it has last left.
+async fn searching<'a>(shared: &'a Shared, topic: &'a TopicName) -> Result<Inquiry<'a>, MigrationError> {
+    let mut inquiry = Inquiry::new(shared, topic).thorough();
+    let Some(route) = store::route(shared, topic).await? else { return Ok(inquiry) };
+    // A group that has yet to follow may have start offsets on the topic's cluster, so the former comes first.
+    for cluster in route.former().into_iter().chain([&route.home]) {
+        if shared.registry.read(&zms_core::metadata::path::cluster(cluster)).await?.is_some() {
+            inquiry = inquiry.searching(cluster, shared.scans.get(&shared.clusters, cluster, SCAN_AGE).await);
+        }
+    }
+    Ok(inquiry)
+}
+
+async fn readers_of(
+    shared: &Shared,
+    topic: &TopicName,
+    selects: &(dyn Fn(&str) -> bool + Sync),
+) -> Result<(Vec<Reader>, Watched, Vec<Check>), MigrationError> {
+    let inquiry = searching(shared, topic).await?;
+    let (mut readers, mut watched) = (Vec::new(), Watched::new());
+    for tracked in inquiry.read().await? {
+        let Tracked { group, described, .. } = &tracked;
+        if group.is_dismissed || !selects(&group.name) {
+            continue;
+        }
+        let reader = reader(topic, &tracked);
+        if let Some(found) = described.get(&group.runs_on).filter(|found| hides_members(group, found))
+            && reader.activity == Activity::Stopped
+        {
+            watched.insert((group.runs_on.clone(), group.name.clone()), found.clone());
+        }
+        readers.push(reader);
+    }
+    let unlisted = inquiry.share_groups().await?.into_iter().map(|tracked| tracked.group);
+    readers.extend(unlisted.filter(|group| group.can_be_dismissed() && selects(&group.name)).map(|group| {
+        Reader {
+            topic: topic.clone(),
+            group: group.name,
+            activity: Activity::Share,
+            has_missed: false,
+            unread: None,
+        }
+    }));
+    Ok((readers, watched, inquiry.gaps().collect()))
+}
+
+fn reader(topic: &TopicName, tracked: &Tracked) -> Reader {
+    let Tracked { group, described, copies, .. } = tracked;
+    let read = group.positions().filter(|position| copies.contains_key(&position.cluster));
+    let unread: Option<u64> = read.map(|position| tracked.unread_on(&position.cluster)).sum();
+    let activity = match described.get(&group.runs_on) {
+        _ if described.values().any(|found| !found.members.is_empty()) => Activity::Running,
+        None => Activity::Unknown,
+        Some(_) if copies.values().any(Result::is_err) => Activity::Unknown,
+        Some(found) if found.offsets.is_empty() => Activity::Deleted,
+        // A consumer that assigns its partitions shows no sign of life while it has nothing to read.
+        Some(found)
+            if hides_members(group, found)
+                && unread == Some(0)
+                && found.has_commit_by(topic.as_str(), Committer::Other) =>
+        {
+            Activity::Running
+        }
+        Some(_) => Activity::Stopped,
+    };
+    let has_missed = matches!(tracked.progress(), Progress::Missed(..) | Progress::Expired(_));
+    Reader { topic: topic.clone(), group: group.name.clone(), activity, has_missed, unread }
+}
+
+fn hides_members(group: &PlainGroup, found: &BrokerGroup) -> bool {
+    found.is_simple || group.has_streams_protocol
+}
+
+/// Returns the groups that commit within [`COMMIT_WINDOW`], or cannot be shown not to.
+async fn advancing(shared: &Shared, watched: Watched) -> BTreeSet<String> {
+    if !watched.is_empty() {
+        sleep(COMMIT_WINDOW).await;
+    }
+    let compare = |((cluster, name), before): ((ClusterName, String), BrokerGroup)| async move {
+        let now = shared.clusters.group(&cluster, &name).await;
+        (!now.is_ok_and(|now| now.members.is_empty() && now.offsets == before.offsets)).then_some(name)
+    };
+    let compared: Vec<_> = stream::iter(watched).map(compare).buffered(CONCURRENT_TOPICS).collect().await;
+    compared.into_iter().flatten().collect()
+}
