@@ -17,13 +17,17 @@ use crate::{
     java_entries,
     ops::edits::import::{
         import,
-        report::{Outcome, Outcomes, Report},
+        report::{Activity, Outcome, Outcomes, Report},
     },
     output::{
         print::note,
         view::{View, table},
     },
-    text::plural,
+    text::{
+        fold::{LINE_OF_NAMES, names_within},
+        plural,
+    },
+    wrap,
 };
 
 pub(crate) const HELP: &str = "\
@@ -34,6 +38,7 @@ Examples:
   zmsctl cluster import a --plan
   zmsctl cluster import a
   zmsctl cluster import a --match 'orders*' --match 'payments*'
+  zmsctl cluster import a --match _schemas    # a topic with an internal name must be spelled out
 ";
 
 #[derive(Debug, Args)]
@@ -74,39 +79,57 @@ async fn warn_for_java(admin: &Admin, entries: impl Iterator<Item = EntryName>) 
 
 fn view(report: &Report, cluster: &ClusterName, is_plan: bool) -> View {
     let verb = if is_plan { "to add" } else { "added" };
-    let (mut rows, mut summary) = (Vec::new(), String::new());
+    let mut text = String::new();
+    let added: Vec<_> = report.topics.added().collect();
+    if !added.is_empty() {
+        let _ = writeln!(text, "{}", wrap::hanging(&format!("topics {verb}: "), &added.join(", ")));
+    }
+    text += &group_table(report);
+    // After a long list of additions, the exceptions stay on the screen.
     for (kind, outcomes) in [("topic", &report.topics), ("group", &report.groups)] {
-        let row =
-            |name, result, detail| json!({ "kind": kind, "name": name, "result": result, "detail": detail });
-        for (name, outcome) in &outcomes.0 {
-            if let Outcome::Added(topics) = outcome {
-                rows.push(row(name.as_str(), verb, topics.join(", ")));
-            }
+        for (name, reason) in outcomes.left_out() {
+            let _ = writeln!(text, "{}", wrap::hanging("left out: ", &format!("{kind} {name}: {reason}")));
         }
-        rows.extend(outcomes.left_out().map(|(name, reason)| row(name, "left out", reason.to_owned())));
+    }
+    for (kind, outcomes) in [("topic", &report.topics), ("group", &report.groups)] {
         let _ = writeln!(
-            summary,
+            text,
             "{} {verb}, {} already registered, {} left out",
             plural(outcomes.added().count() as u64, kind),
             outcomes.registered().count(),
             outcomes.left_out().count()
         );
     }
-    // After a long list of additions, the exceptions stay on the screen.
-    rows.sort_by_key(|row| row["result"] != verb);
-    let list =
-        if rows.is_empty() { String::new() } else { table(&["kind", "name", "result", "detail"], &rows) };
     for warning in &report.warnings {
         note(&format!("warning: {warning}"));
     }
-    let value = json!({
+    let mut value = json!({
         "cluster": cluster.as_str(),
         "plan": is_plan,
         "topics": outcomes_json(&report.topics),
         "groups": outcomes_json(&report.groups),
         "warnings": report.warnings,
     });
-    View::Report { value, text: list + &summary, failure: report.failure() }
+    for (name, Activity { members, lag }) in &report.activity {
+        value["activity"][name] = json!({ "members": members, "lag": lag });
+    }
+    View::Report { value, text, failure: report.failure() }
+}
+
+/// Lists the added groups, with those that have members first.
+fn group_table(report: &Report) -> String {
+    let row = |(name, outcome): (&String, &Outcome)| {
+        let (Outcome::Added(topics), Some(Activity { members, lag })) = (outcome, report.activity.get(name))
+        else {
+            return None;
+        };
+        let state = if *members > 0 { "running" } else { "no members" };
+        let topics = names_within(topics.iter().map(String::as_str), LINE_OF_NAMES / 2);
+        Some(json!({ "group": name, "state": state, "lag": lag, "topics": topics }))
+    };
+    let mut rows: Vec<_> = report.groups.0.iter().filter_map(row).collect();
+    rows.sort_by_key(|row| row["state"] != "running");
+    if rows.is_empty() { String::new() } else { table(&["group", "state", "lag", "topics"], &rows) }
 }
 
 fn outcomes_json(outcomes: &Outcomes) -> Value {

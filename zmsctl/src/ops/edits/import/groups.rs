@@ -1,9 +1,13 @@
 //! Decides which of a cluster's groups to register, and for which topics.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, stream};
-use zms_core::{metadata::name::shell_quoted, migration::HistoryCopy, stats::statistics};
+use zms_core::{
+    metadata::name::shell_quoted,
+    migration::{HistoryCopy, hand_over::PlainGroup},
+    stats::statistics,
+};
 use zms_sdk::{
     GroupName, TopicName,
     admin::{Format, GroupMeta},
@@ -12,7 +16,7 @@ use zms_sdk::{
 
 use super::{
     Import, left_out,
-    report::{Outcome, Outcomes, Report},
+    report::{Activity, Outcome, Outcomes, Report},
 };
 use crate::{
     ops::{CONCURRENCY, problem::Problem},
@@ -31,22 +35,27 @@ impl Import<'_> {
         }
         let imported = &report.topics;
         let outcomes = stream::iter(&listing.names).map(|name| async move {
-            let mut warning = None;
+            let (mut warning, mut found) = (None, None);
             let outcome = match self.brokers.group(name).await {
                 Ok(mut group) => {
                     warning = remove_former_topics(name, &mut group, topics);
-                    self.group(name, &group, topics, imported).await
+                    self.group(name, found.insert(group), topics, imported).await
                 }
                 Err(problem) => Err(problem),
             };
             let outcome = outcome.unwrap_or_else(|problem| Some(Outcome::Failed(problem)))?;
-            Some((name.clone(), outcome, warning))
+            Some((name.clone(), outcome, warning, found))
         });
         let outcomes: Vec<_> = outcomes.buffered(CONCURRENCY).collect().await;
-        for (name, outcome, warning) in outcomes.into_iter().flatten() {
+        let mut registered = BTreeMap::new();
+        for (name, outcome, warning, found) in outcomes.into_iter().flatten() {
+            if let (Outcome::Added(_) | Outcome::Registered, Some(found)) = (&outcome, found) {
+                registered.insert(name.clone(), found);
+            }
             report.warnings.extend(warning.filter(|_| matches!(outcome, Outcome::Added(_))));
             report.groups.0.insert(name, outcome);
         }
+        report.activity = self.activity(registered).await;
         match self.brokers.other_groups().await {
             Ok(others) => {
                 for (name, protocol) in others.into_iter().filter(|(name, _)| self.matches(name)) {
@@ -63,6 +72,32 @@ impl Import<'_> {
             Err(problem) => report.warnings.push(problem.message),
         }
         Ok(())
+    }
+
+    async fn activity(&self, groups: BTreeMap<String, BrokerGroup>) -> BTreeMap<String, Activity> {
+        let topics: BTreeSet<_> =
+            groups.values().flat_map(|group| group.offsets.keys()).flat_map(TopicName::new).collect();
+        let topics = Vec::from_iter(topics);
+        let ends = self.brokers.request("cannot read the end offsets", move |it| {
+            let ends = it.admin.end_offsets(&topics, it.timeout);
+            let read =
+                topics.iter().zip(ends).filter_map(|(topic, ends)| Some((topic.to_string(), ends.ok()?)));
+            Ok(read.collect::<BTreeMap<_, _>>())
+        });
+        let ends = ends.await.unwrap_or_default();
+        let lag = |group: &BrokerGroup| {
+            let commits =
+                group.offsets.iter().flat_map(|(topic, offsets)| offsets.iter().map(move |it| (topic, it)));
+            let behind = commits.map(|(topic, (partition, commit))| {
+                let end = ends.get(topic)?.get(usize::try_from(*partition).ok()?)?;
+                Some(end.saturating_sub(commit.offset).max(0).unsigned_abs())
+            });
+            behind.sum()
+        };
+        groups
+            .into_iter()
+            .map(|(name, group)| (name, Activity { members: group.members.len(), lag: lag(&group) }))
+            .collect()
     }
 
     /// Returns `None` for a group that `--match` does not select.
@@ -94,6 +129,9 @@ impl Import<'_> {
         }
         if let Some(reason) = self.reason_to_leave_out(name.as_str(), group, &topics, imported) {
             return Ok(Some(Outcome::LeftOut(reason)));
+        }
+        if group.members.is_empty() && self.is_dismissed(name.as_str(), &topics).await? {
+            return Ok(Some(left_out("dismissed from all of its topics")));
         }
         let names: Vec<TopicName> = topics.iter().flat_map(|topic| topic.parse()).collect();
         let Some(first) = names.first() else {
@@ -149,6 +187,19 @@ impl Import<'_> {
                  import it with --format json"
             )
         })
+    }
+
+    async fn is_dismissed(&self, group: &str, topics: &BTreeSet<&str>) -> Result<bool, Problem> {
+        for topic in topics.iter().flat_map(|topic| TopicName::new(*topic)) {
+            let path = PlainGroup::path(&topic, group);
+            let node = self.admin.registry().read(&path).await?;
+            if !node.is_some_and(
+                |node| matches!(PlainGroup::parse(&path, &node.data), Ok(Some(it)) if it.is_dismissed),
+            ) {
+                return Ok(false);
+            }
+        }
+        Ok(!topics.is_empty())
     }
 
     /// Whether a topic is now registered on this cluster, and not being migrated.

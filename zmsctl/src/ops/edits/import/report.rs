@@ -18,6 +18,14 @@ pub(crate) enum Outcome {
     Failed(Problem),
 }
 
+/// What tells a live group from a dead one.
+#[derive(Clone, Copy)]
+pub(crate) struct Activity {
+    pub(crate) members: usize,
+    /// The offsets behind its commits, or `None` if the end offsets cannot be read.
+    pub(crate) lag: Option<u64>,
+}
+
 /// Outcomes by name.
 #[derive(Default)]
 pub(crate) struct Outcomes(pub(crate) BTreeMap<String, Outcome>);
@@ -26,6 +34,8 @@ pub(crate) struct Outcomes(pub(crate) BTreeMap<String, Outcome>);
 pub(crate) struct Report {
     pub(crate) topics: Outcomes,
     pub(crate) groups: Outcomes,
+    /// For each group that is registered now.
+    pub(crate) activity: BTreeMap<String, Activity>,
     pub(crate) warnings: Vec<String>,
     /// The groups could not be listed.
     pub(crate) failure: Option<Problem>,
