@@ -42,10 +42,8 @@ impl Inventory<'_> {
         let mut remainder = Remainder { is_complete: listing.is_complete, ..Remainder::default() };
         let mut others = Vec::new();
         for name in listing.names {
-            let has_left = snapshot.migrations.usable(&name).is_some_and(|nodes| {
-                let is_leaving = nodes.record.is_running() && nodes.record.from.as_ref() == Some(cluster);
-                is_leaving || nodes.has_left(cluster)
-            });
+            let has_left =
+                snapshot.migrations.usable(&name).is_some_and(|nodes| nodes.is_leaving_or_has_left(cluster));
             if snapshot.topics.usable(&name).is_some_and(|entry| entry.cluster == *cluster) {
                 remainder.registered.push(name);
             } else if has_left {

@@ -161,9 +161,13 @@ impl DrainStatus {
         Ok(all)
     }
 
+    pub(crate) fn not_started(&self) -> usize {
+        self.total - self.migrated.len() - self.running.len()
+    }
+
     /// Counts the topics in each stage.
     pub(crate) fn counts(&self) -> String {
-        let not_started = self.total - self.migrated.len() - self.running.len();
+        let not_started = self.not_started();
         let total = plural(self.total, "topic");
         format!(
             "{} of {total} migrated, {} in progress, {not_started} not started",

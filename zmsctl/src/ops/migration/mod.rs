@@ -4,6 +4,7 @@ pub(crate) mod checklist;
 pub(crate) mod continuation;
 pub(crate) mod coordinators;
 pub(crate) mod digest;
+pub(crate) mod dismissal;
 pub(crate) mod drain_job;
 pub(crate) mod drain_result;
 pub(crate) mod failover;

@@ -64,6 +64,12 @@ impl MigrationNodes {
         has_left(&self.record, &self.history, cluster)
     }
 
+    /// Like [`has_left`](Self::has_left), from the start of the migration on.
+    pub(crate) fn is_leaving_or_has_left(&self, cluster: &ClusterName) -> bool {
+        let Record { from, to, .. } = &self.record;
+        (self.record.is_running() && from.as_ref() == Some(cluster) && from != to) || self.has_left(cluster)
+    }
+
     /// Writes the nodes of a topic that the registry knows no migration of.
     ///
     /// The children may not fit into one request. The record is therefore written last, so that an interrupted restore can
