@@ -8,12 +8,17 @@ use crate::{context::run_blocking, error::CommandError};
 
 #[derive(Debug, Args)]
 pub(crate) struct Confirmation {
-    /// Delete without asking. Without a terminal, nothing is deleted unless this is given.
+    /// Go on without asking. Without a terminal, nothing is changed unless this is given.
     #[arg(long)]
     yes: bool,
 }
 
 impl Confirmation {
+    /// Returns whether [`obtain`](Self::obtain) waits for an answer, during which the facts can change.
+    pub(crate) fn has_asked(&self) -> bool {
+        !self.yes
+    }
+
     /// Fails unless the operator agrees to `action`.
     pub(crate) async fn obtain(&self, action: &str) -> Result<(), CommandError> {
         if self.yes {

@@ -1,9 +1,10 @@
 //! `zmsctl migrate`.
 
-mod plain_groups;
+mod dismiss;
 mod resume;
 mod status;
 mod verify;
+mod wait;
 
 use clap::Subcommand;
 use zms_sdk::{GroupName, TopicName};
@@ -78,16 +79,12 @@ pub(crate) enum Command {
         options: VerifyArgs,
     },
     /// Wait until the groups without the SDK can restart on the topic's new cluster, and print where.
-    #[command(after_help = plain_groups::WAIT_HELP)]
-    Wait(plain_groups::WaitArgs),
-    /// Give up the records that a group without the SDK has not read, because it is gone for good or does not
-    /// need them. It no longer holds up any command, until it runs on the topic's cluster again.
-    Dismiss {
-        /// The topic.
-        topic: TopicName,
-        /// The group's name on the brokers.
-        group: String,
-    },
+    #[command(after_help = wait::WAIT_HELP)]
+    Wait(wait::WaitArgs),
+    /// Give up the records that groups without the SDK have not read, because they are gone for good or do not
+    /// need them. Such a group no longer holds up any command, until it runs on the topic's cluster again.
+    #[command(after_help = dismiss::HELP)]
+    Dismiss(dismiss::DismissArgs),
     /// Show the outcomes of a topic's recent migrations.
     History {
         /// The topic.
@@ -103,7 +100,7 @@ impl Command {
             Self::Verify { topic, options } => verify::run(context, &topic, options.verify_timeout).await,
             Self::History { topic } => status::history(context, &topic).await,
             Self::Wait(args) => args.run(context).await,
-            Self::Dismiss { topic, group } => plain_groups::dismiss(context, &topic, &group).await,
+            Self::Dismiss(args) => Box::pin(args.run(context)).await,
             Self::Abort { args } => args.abort(context).await,
             Self::Resume { args, overrides } => args.resume(context, overrides, false).await,
             Self::Finish { args, accept_stragglers, overrides } => {
