@@ -14,12 +14,14 @@ use super::{
     groups::PlannedGroup,
     linked, members,
 };
-use crate::engine::inspect::BrokerMember;
-use crate::migration::{
-    MigrationError,
-    hand_over::{CHECK, Inquiry, Tracked, is_internal_to, is_return, other_topics, store},
-    options::PreflightScope,
-    text::{first_few, records, unreadable},
+use crate::{
+    engine::inspect::BrokerMember,
+    migration::{
+        MigrationError,
+        hand_over::{CHECK, Inquiry, Tracked, is_internal_to, is_return, other_topics, store},
+        options::PreflightScope,
+        text::{first_few, records, unreadable},
+    },
 };
 
 /// Returns the topic's plain groups, including the dismissed ones.
