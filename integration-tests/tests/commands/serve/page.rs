@@ -4,7 +4,7 @@ use std::{io::Write, process::Stdio, time::Duration};
 
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{Background, Deployment, Operator, Repeating, Server},
+    cli::{Background, Deployment, Operator, Repeating, Server, assert_contains, assert_found},
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
@@ -71,6 +71,35 @@ fn the_page_shows_a_blocked_migration_and_keeps_names_as_text() {
     server.process.stop().expect(0);
     browser.await_text("#alerts", "zmsctl serve does not answer");
     browser.await_text(".offline td", topic);
+}
+
+#[test]
+fn the_page_shows_a_drain_as_one_job_and_misses_its_coordinator() {
+    let Some(browser) = Browser::start() else { return };
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("topic create $T-idle --cluster a --partitions 1 --register");
+    fixture.done("group add $T-job --topic $T");
+    fixture.produce("unread\n");
+    let mut drain = fixture
+        .background("cluster drain a --to b --accept-unregistered-topics --accept-restarts --wait 60s");
+    let server = Server::start(&fixture.operator);
+
+    browser.open(&server.url);
+    browser.await_text(".drain", "1 of 2 topics migrated, 1 in progress, 0 not started");
+    browser.await_true("document.querySelector('.drain progress').position === 0.5");
+    browser.await_text(".drain .owner", "zmsctl cluster drain a --to b");
+    browser.await_text(".drain .blocker", &fixture.expand("$T: group $T-job"));
+    assert_contains(&fixture.run("cluster remove b --force").expect(5).stderr, "is being migrated");
+
+    drain.kill();
+    browser.await_text(".drain .owner", "no coordinator");
+    browser.select("Migrations");
+    browser.await_text(".owner", &fixture.expand("zmsctl migrate resume $T"));
+    browser.assert_no_errors();
+    server.await_metrics(&fixture.expand(r#"zmsctl_migration_coordinators{topic="$T"} 0"#));
+    let report = fixture.run("doctor --topic $T -o json").json();
+    assert_found(&report, "warning", &fixture.expand("topic $T"), "no coordinator is running it");
+    assert_found(&report, "warning", "cluster a", "has an unfinished drain");
 }
 
 #[test]

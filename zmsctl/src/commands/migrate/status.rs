@@ -15,10 +15,13 @@ use crate::{
     context::{Context, Output},
     error::CommandError,
     foreground::{failure_topics::inspection, plain_groups},
-    ops::migration::{coordinators::Coordinators, messages::rollback_command, progress},
+    ops::migration::{
+        coordinators::Coordinators, drain_job::DrainStatus, messages::rollback_command, progress,
+    },
     output::view::{View, table},
-    text::{first_few, plural, sanitize},
+    text::{details::is_verbose, first_few, plural, sanitize},
     time::utc,
+    wrap,
 };
 
 const RUNNING: &[&str] =
@@ -26,7 +29,7 @@ const RUNNING: &[&str] =
 const PAST: &[&str] = &["endedAt", "from", "to", "outcome", "id", "mode", "begunBy", "delayedBy"];
 const CLIENTS: &[&str] = &["client", "role", "status"];
 
-/// Lists the running migrations.
+/// Lists the unfinished drains, and the running migrations that belong to none.
 pub(crate) async fn all(context: &Context) -> Result<View, CommandError> {
     let migrator = context.migrator().await?;
     let running = migrator.running().await?;
@@ -40,7 +43,45 @@ pub(crate) async fn all(context: &Context) -> Result<View, CommandError> {
         }
         row
     };
-    Ok(View::Many { columns: RUNNING, rows: running.iter().map(row).collect() })
+    let drains = match context.output() {
+        Output::Table => DrainStatus::read_all(&context.admin().await?).await?,
+        // `cluster show` has a drain's JSON, because scripts take each element here for a migration.
+        Output::Json => Vec::new(),
+    };
+    let is_drained = |progress: &MigrationProgress| {
+        !is_verbose()
+            && drains.iter().any(|drain| drain.running.iter().any(|name| name == progress.topic.as_str()))
+    };
+    let rows: Vec<_> = running.iter().filter(|progress| !is_drained(progress)).map(row).collect();
+    if drains.is_empty() {
+        return Ok(View::Many { columns: RUNNING, rows });
+    }
+    let mut text: String = drains.iter().map(|drain| drain_text(drain, &running)).collect();
+    if !rows.is_empty() {
+        text += &table(RUNNING, &rows);
+    }
+    Ok(View::Report { value: Value::Null, text, failure: None })
+}
+
+fn drain_text(drain: &DrainStatus, running: &[MigrationProgress]) -> String {
+    const BAR_WIDTH: usize = 20;
+    let filled = (BAR_WIDTH * drain.migrated.len()).checked_div(drain.total).unwrap_or(0);
+    let own =
+        running.iter().filter(|progress| drain.running.iter().any(|name| name == progress.topic.as_str()));
+    let blockers =
+        own.flat_map(|it| progress::blockers(it).into_iter().map(|text| (it.topic.as_str(), text)));
+    let mut lines = vec![
+        sanitize(&format!("drain of {} with {}", drain.cluster, drain.job.options.join(" "))),
+        format!("  [{:BAR_WIDTH$}] {}", "=".repeat(filled), drain.counts()),
+        if drain.coordinators.is_empty() {
+            format!("  {}; to continue it: {}", drain.coordinators.describe(), drain.continuation())
+        } else {
+            wrap::hanging("  ", &drain.coordinators.describe())
+        },
+    ];
+    let waits = progress::first_waits(&blockers.collect::<Vec<_>>());
+    lines.extend(waits.iter().map(|wait| wrap::hanging("  waiting: ", wait)));
+    lines.join("\n") + "\n"
 }
 
 /// Lists the first blockers, with one for all partitions of a group.

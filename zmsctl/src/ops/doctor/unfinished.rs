@@ -1,4 +1,4 @@
-//! Reports the migrations that have not ended, and whether a process runs them.
+//! Reports the migrations and drains that have not ended, and whether a process runs them.
 
 use zms_core::migration::Record;
 use zms_sdk::{
@@ -8,7 +8,11 @@ use zms_sdk::{
 };
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
-use crate::{error::CommandError, ops::migration::coordinators::Coordinators, time};
+use crate::{
+    error::CommandError,
+    ops::migration::{coordinators::Coordinators, drain_job::DrainStatus},
+    time,
+};
 
 pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Result<Vec<Finding>, CommandError> {
     let presences = Presences::read(admin.registry(), None).await.map_err(AdminError::from)?;
@@ -17,6 +21,16 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Result<
         let Ok(topic) = TopicName::new(topic) else { continue };
         findings.push(migration(&topic, record, &Coordinators::of(&presences, Subject::Migration(&topic))));
     }
+    let drains = DrainStatus::read_all(admin).await?.into_iter();
+    let stopped = drains
+        .filter(|drain| drain.coordinators.is_empty() && snapshot.scope.clusters.contains(&drain.cluster));
+    findings.extend(stopped.map(|drain| {
+        let found =
+            format!("has an unfinished drain ({}); {}", drain.counts(), drain.coordinators.describe());
+        Finding::warning(format!("cluster {}", drain.cluster), found)
+            .means("its remaining topics do not migrate")
+            .action(format!("`{}` continues it with its stored options", drain.continuation()))
+    }));
     Ok(findings)
 }
 

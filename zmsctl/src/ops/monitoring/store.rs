@@ -23,7 +23,7 @@ use crate::{
     ops::{
         backlog::failures::Unhandled,
         doctor::finding::Merged,
-        migration::coordinators::Coordinators,
+        migration::{coordinators::Coordinators, drain_job::DrainStatus},
         monitoring::traffic::rows::{GroupRow, TopicRow},
         placement::LoadRow,
         registry::clients::ClientRow,
@@ -47,6 +47,8 @@ pub(crate) struct Store {
     pub(crate) migrations: Source<Rows<MigrationRow>>,
     /// The last migration of each topic that has none running.
     pub(crate) finished: Mutex<Arc<Rows<FinishedRow>>>,
+    /// The unfinished drains, which are read with the migrations.
+    pub(crate) drains: Mutex<Arc<Vec<DrainStatus>>>,
     pub(crate) plain_groups: Source<Rows<HandOver>>,
     pub(crate) findings: Source<Rows<Merged>>,
     /// The rows of `zmsctl pool show`.

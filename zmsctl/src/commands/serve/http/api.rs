@@ -15,6 +15,7 @@ use crate::{
     ops::{
         backlog::failures::Figure,
         doctor::finding::Severity,
+        migration::{drain_job::DrainStatus, progress},
         monitoring::{
             details::Detail,
             history::Subject,
@@ -198,10 +199,31 @@ pub(super) fn status(store: &Store) -> Value {
             "count": letters.clone().filter_map(Figure::value).sum::<u64>(),
             "isExact": letters.clone().all(Figure::is_exact),
         },
+        "drains": drains(store),
         "problems": traffic.problems,
         "failover": failover,
         "controller": status,
     })
+}
+
+/// Returns each unfinished drain, with what its migrations wait for.
+fn drains(store: &Store) -> Vec<Value> {
+    let (drains, migrations) = (Arc::clone(&store.drains.lock()), store.migrations.get());
+    let blockers = store.blockers.lock().clone();
+    let describe = |drain: &DrainStatus| {
+        let mut waits = Vec::new();
+        for row in migrations.iter().filter(|row| drain.running.contains(&row.topic)) {
+            let texts = blockers.get(&row.key()).and_then(|found| found["waitsFor"].as_array());
+            waits.extend(
+                texts.into_iter().flatten().filter_map(|text| Some((&*row.topic, text.as_str()?.to_owned()))),
+            );
+        }
+        let mut value = json!(drain);
+        value["counts"] = json!(drain.counts());
+        value["waitsFor"] = json!(progress::first_waits(&waits));
+        value
+    };
+    drains.iter().map(describe).collect()
 }
 
 /// Returns the history of one topic, group or cluster, or of all clusters.

@@ -42,6 +42,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/dom.js", SCRIPT, include_str!("../page/dom.js")),
     ("/format.js", SCRIPT, include_str!("../page/format.js")),
     ("/lists.js", SCRIPT, include_str!("../page/lists.js")),
+    ("/drains.js", SCRIPT, include_str!("../page/drains.js")),
     ("/overview.js", SCRIPT, include_str!("../page/overview.js")),
     ("/partitions.js", SCRIPT, include_str!("../page/partitions.js")),
     ("/table.js", SCRIPT, include_str!("../page/table.js")),

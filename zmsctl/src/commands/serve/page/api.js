@@ -27,6 +27,7 @@
  * @property {Cluster[]} clusters
  * @property {Record<keyof Rows | 'errors' | 'warnings' | 'notes', number | undefined>} counts
  * @property {{ count: number, isExact: boolean }} deadLetters
+ * @property {Drain[]} drains
  * @property {string[]} problems
  * @property {Record<string, number>} failover
  * @property {Controller | null} controller
@@ -44,6 +45,16 @@
  * @typedef {Record<'severity' | 'subject' | 'found' | 'meaning' | 'action', string> & { subjects: string[] }} Finding
  *
  * @typedef {{ user: string | null, host: string | null, command: string }} Coordinator
+ *
+ * @typedef {object} Drain
+ * @property {string} cluster
+ * @property {string | null} to
+ * @property {string[]} options
+ * @property {number} total
+ * @property {number} migrated
+ * @property {string} counts
+ * @property {Coordinator[]} coordinators
+ * @property {string[]} waitsFor
  *
  * @typedef {object} Migration
  * @property {string} topic

@@ -2,6 +2,7 @@
 
 import { getPage } from './api.js';
 import { href, html } from './dom.js';
+import { drains } from './drains.js';
 import { empty, number, panel } from './format.js';
 import { CLIENTS, FINISHED, finding, GROUPS, migration, TOPICS, table } from './table.js';
 
@@ -79,6 +80,7 @@ export async function migrations(params, status) {
   ]);
   return () =>
     [
+      drains(status),
       show(),
       finished.rows.length > 0 &&
         panel('The last migration of each topic', finished.freshness, table(FINISHED, finished.rows, status)),

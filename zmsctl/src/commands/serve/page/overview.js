@@ -3,6 +3,7 @@
 import { getHistory, getPage } from './api.js';
 import { chart } from './chart.js';
 import { entryLink, href, html } from './dom.js';
+import { drains } from './drains.js';
 import { badge, clock, colour, duration, empty, health, number, panel, plural, prose } from './format.js';
 import { finding, GROUPS, migration, TOPICS, table } from './table.js';
 
@@ -126,6 +127,7 @@ export async function overview(_, status) {
     return panel(title, status.freshness.traffic, chart(title, history.timesMs, lines, marks));
   };
   return () => [
+    drains(status),
     panel(
       'Clusters',
       status.freshness.clusters,

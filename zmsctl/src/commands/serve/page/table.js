@@ -150,7 +150,13 @@ export function table(columns, rows, status, sorting) {
   return html('div', { class: 'scroll' }, content);
 }
 
-/** Says who runs a migration or a drain, or which command continues it. @type {(all: Coordinator[], resume: string) => Element} */
+/** @param {string} text */
+export const blocker = (text) => html('p', { class: 'blocker' }, html('b', {}, 'Waiting: '), prose(text));
+
+/**
+ * Says who runs a migration or a drain, or which command continues it.
+ * @type {(all: Coordinator[], resume: string) => Element}
+ */
 export function coordinators(all, resume) {
   if (all.length === 0) {
     return html('p', { class: 'owner' }, badge('no coordinator', 'bad'), prose(` To continue it: \`${resume}\``));
@@ -185,7 +191,7 @@ export function migration(row, status) {
     ),
     html('p', {}, row.description),
     coordinators(row.coordinators, `zmsctl migrate resume ${row.topic}`),
-    (row.waitsFor ?? []).map((text) => html('p', { class: 'blocker' }, html('b', {}, 'Waiting: '), prose(text))),
+    (row.waitsFor ?? []).map(blocker),
     html('small', {}, [...(row.progress ?? []), started, checked].filter(Boolean).join(' · ')),
   );
 }

@@ -21,7 +21,7 @@ use super::{Collectors, Schedule, catch_panic};
 use crate::{
     error::CommandError,
     ops::{
-        migration::{coordinators::Coordinators, messages, plain_groups, progress},
+        migration::{coordinators::Coordinators, drain_job::DrainStatus, messages, plain_groups, progress},
         monitoring::store::{FinishedRow, MigrationRow, Rows, migration_key},
     },
     text::plural,
@@ -67,6 +67,8 @@ impl Collectors {
             let Ok(topic) = TopicName::new(&row.topic) else { continue };
             row.coordinators = Coordinators::of(&presences, Subject::Migration(&topic));
         }
+        let drains = DrainStatus::read_all(&admin).await?;
+        *self.store.drains.lock() = Arc::new(drains);
         *self.store.finished.lock() = Arc::new(finished.into());
         Ok(rows.into())
     }
