@@ -120,8 +120,8 @@ fn added_entries_are_shown_and_listed() {
 #[test]
 fn every_setting_reaches_the_node() {
     let operator = populated();
-    operator.json("zmsctl cluster set a --kafka-id X --property security.protocol=SSL --property sasl.password=${env:P}");
-    operator.json("zmsctl cluster set a --unset-property security.protocol");
+    operator.json("zmsctl cluster set a --force --kafka-id X --property security.protocol=SSL --property sasl.password=${env:P}");
+    operator.json("zmsctl cluster set a --force --unset-property security.protocol");
     let expected = r#"{"schema":1,"broker":"kafka","bootstrap":"a1:9092,a2:9092","clusterId":"X","properties":{"sasl.password":"${env:P}"}}"#;
     assert_eq!(operator.data("/zms/cluster/a"), expected);
 

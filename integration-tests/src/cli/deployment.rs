@@ -124,7 +124,7 @@ impl<'a> Deployment<'a> {
     pub fn disconnect(&self, cluster: &str) -> Proxy {
         let dead = Proxy::start(Shared::get().zookeeper().port()).unwrap();
         dead.cut();
-        self.done(&format!("cluster set {cluster} --bootstrap {}", dead.address()));
+        self.done(&format!("cluster set {cluster} --force --bootstrap {}", dead.address()));
         dead
     }
 

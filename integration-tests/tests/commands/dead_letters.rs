@@ -177,7 +177,7 @@ fn letters_are_replayed_once_and_in_order_across_migrations() {
     fixture.done("group remove all-$T");
 
     let silent = TcpListener::bind("127.0.0.1:0").unwrap();
-    fixture.done(&format!("cluster set a --bootstrap {}", silent.local_addr().unwrap()));
+    fixture.done(&format!("cluster set a --force --bootstrap {}", silent.local_addr().unwrap()));
     assert_contains(&fixture.run("dlq replay $T --wait 5s").expect(8).stderr, "--skip-cluster a");
     assert_eq!(listed_payloads(&fixture, "--skip-cluster a"), json!(["4"]));
     fixture.done(&format!("cluster set a --bootstrap {}", a.direct_bootstrap()));

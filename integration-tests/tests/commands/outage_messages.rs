@@ -46,7 +46,7 @@ fn a_silent_target_passes_no_check_and_is_named_once() {
 fn doctor_names_the_token_source_before_the_shared_entry() {
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done(
-        "cluster set b --property security.protocol=SASL_PLAINTEXT --property sasl.mechanism=OAUTHBEARER",
+        "cluster set b --force --property security.protocol=SASL_PLAINTEXT --property sasl.mechanism=OAUTHBEARER",
     );
     assert_contains(&fixture.run("doctor --cluster b").expect(20).stdout, "do: check ZMS_TOKEN_FILE");
 }

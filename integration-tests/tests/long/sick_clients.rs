@@ -163,7 +163,7 @@ fn a_topic_does_not_fail_over_while_its_producer_cannot_reach_the_standby() {
     let deployment = behind_proxies(&source, &standby);
     // The bootstrap server is open to everyone, but not the address that the broker advertises.
     let bootstrap = Proxy::start(firewall.port()).unwrap();
-    deployment.done(&format!("cluster set b --bootstrap {}", bootstrap.address()));
+    deployment.done(&format!("cluster set b --force --bootstrap {}", bootstrap.address()));
     deployment.done("group add $T --topic $T");
     let member = deployment.consume(&deployment.topic);
     let (producer, _traffic) = producer(&deployment);

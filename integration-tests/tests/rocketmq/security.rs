@@ -23,7 +23,7 @@ fn name_servers_and_brokers_are_reached_over_tls_with_the_properties_of_kafka() 
         let operator = Operator::new();
         let bootstrap = cluster.bootstrap();
         let key = authority.key_pem("service").display().to_string();
-        let set = |line: &str| operator.run_line(&format!("cluster set r {line}")).expect(0);
+        let set = |line: &str| operator.run_line(&format!("cluster set r --force {line}")).expect(0);
         let fails = |words: &str| {
             for line in ["produce smoke x", "group lag smoke"] {
                 let ended = operator.run_line(line);

@@ -2,11 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::metadata::{
-    BrokerKind, ClusterMeta, Format, GroupMeta, TopicMeta,
-    name::ClusterName,
-    path::LAYOUTS,
-    property::{self, Scope, combination::check_cluster},
+use futures_util::{StreamExt, TryStreamExt, stream};
+use zms_core::{
+    metadata::{
+        BrokerKind, ClusterMeta, Format, GroupMeta, TopicMeta,
+        name::ClusterName,
+        path::{LAYOUTS, MIGRATIONS},
+        property::{self, Scope, combination::check_cluster},
+    },
+    migration::Record,
 };
 
 use super::{
@@ -16,6 +20,8 @@ use super::{
     validate::{ensure_unused, refused_settings},
 };
 use crate::{config::address, registry::port::RegistryError};
+
+const CONCURRENT_READS: usize = 64;
 
 impl Admin {
     /// Adds a cluster. `fill` sets its fields, and must set `bootstrap`.
@@ -98,9 +104,11 @@ impl Admin {
     /// Removes a cluster. The check for users can miss a topic that is added concurrently.
     ///
     /// # Errors
-    /// [`AdminError::Missing`]; [`AdminError::InUse`] with the topics and groups on it and the topics whose standby it is, unless forced.
+    /// [`AdminError::Missing`]; [`AdminError::InUse`] with the topics and groups on it and the topics whose standby it is, unless forced;
+    /// [`AdminError::Moving`] if a topic is migrating from or to it, even if forced.
     pub async fn remove_cluster(&self, name: &ClusterName, safety: Safety) -> Result<(), AdminError> {
         for _ in 0..ATTEMPTS {
+            self.refuse_if_migrating(name).await?;
             if safety == Safety::Checked {
                 self.refuse_if_used(name).await?;
             }
@@ -112,6 +120,27 @@ impl Admin {
             }
         }
         Err(contended::<ClusterMeta>(name.as_str()))
+    }
+
+    /// Fails if a topic is migrating from or to the cluster. Its clients need both entries until the end.
+    #[doc(hidden)]
+    pub async fn refuse_if_migrating(&self, name: &ClusterName) -> Result<(), AdminError> {
+        let topics = self.store.registry.children(MIGRATIONS).await?.unwrap_or_default();
+        let reads = stream::iter(topics).map(|topic| async move {
+            let path = format!("{MIGRATIONS}/{topic}");
+            let node = self.store.registry.read(&path).await?;
+            // The clients of a record that cannot be parsed use no cluster at all.
+            let record = node.and_then(|node| Record::parse(&path, &node.data).ok()?);
+            match record.filter(Record::is_running) {
+                Some(record) if record.from.iter().chain(&record.to).any(|cluster| cluster == name) => {
+                    let state =
+                        format!("migration {}, phase {}, which uses cluster {name}", record.id, record.phase);
+                    Err(AdminError::Moving { topic, state })
+                }
+                _ => Ok(()),
+            }
+        });
+        reads.buffered(CONCURRENT_READS).try_collect().await
     }
 
     /// A later entry of this name may describe other brokers.

@@ -18,9 +18,11 @@ use crate::{
         failure_topics::links::{Role, loss::Losses, setup::GroupChange},
         migration::failover::dead_letter_warnings,
     },
-    text::sanitize,
+    text::{details::is_verbose, sanitize},
 };
 
+/// A cluster can have a reason for each of its topics and groups.
+const MAX_REASONS: usize = 6;
 /// The request timeout after a route change, which may be a failover from a dead cluster.
 const SHORT_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -116,8 +118,20 @@ pub(crate) async fn create_group_on_brokers(
 /// Names the unhandled messages on a cluster that its topics have left.
 pub(crate) async fn warn_of_messages_left(context: &Context, cluster: &ClusterName) {
     let losses = Losses::of_cluster_removal(context, cluster).await;
-    for loss in losses.map_or_else(|error| vec![error.to_string()], |losses| losses.0) {
-        note(&format!("warning: {loss}"));
+    warn_of_each(&losses.map_or_else(|error| vec![error.to_string()], |losses| losses.0));
+}
+
+/// Prints the first warnings, and counts the rest.
+pub(crate) fn warn_of_each(warnings: &[String]) {
+    for warning in first(warnings) {
+        note(&format!("warning: {warning}"));
+    }
+}
+
+fn first(reasons: &[String]) -> Vec<String> {
+    match reasons.split_at_checked(MAX_REASONS).filter(|(_, rest)| rest.len() > 1 && !is_verbose()) {
+        Some((first, rest)) => [first, &[format!("and {} more, which --verbose lists", rest.len())]].concat(),
+        None => reasons.to_vec(),
     }
 }
 
@@ -133,7 +147,7 @@ pub(crate) fn accept_losses(Losses(losses): Losses, safety: Safety) -> Result<()
     if safety == Safety::Checked && !losses.is_empty() {
         return Err(CommandError::Refused(format!(
             "{}; nothing was changed. --force accepts that",
-            losses.join("; ")
+            first(&losses).join(";\n  ")
         )));
     }
     for loss in losses {

@@ -184,7 +184,7 @@ fn records_that_may_not_be_read_are_unknown() {
     let login = "security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN sasl.username=$U \
                  sasl.password=${env:ZMSCTL_TEST_PASSWORD}";
     let login = login.replace(' ', " --property ");
-    fixture.done(&format!("cluster set a --bootstrap {} --property {login}", guarded.bootstrap()));
+    fixture.done(&format!("cluster set a --force --bootstrap {} --property {login}", guarded.bootstrap()));
 
     // A denied read does not last until the timeout, which is longer than the test waits.
     let denied = lag(&fixture, "$T --wait 1h");

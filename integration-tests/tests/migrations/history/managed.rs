@@ -63,7 +63,7 @@ fn a_topic_migrates_under_load_to_a_distant_throttled_cluster_with_tokens_and_a_
     let fixture = between(Shared::get().a(), &target, &[]);
     let ca = authority.pem().display().to_string();
     fixture.done(&format!(
-        "cluster set b --property security.protocol=SASL_SSL --property sasl.mechanism=OAUTHBEARER \
+        "cluster set b --force --property security.protocol=SASL_SSL --property sasl.mechanism=OAUTHBEARER \
          --property ssl.ca.location={ca}"
     ));
     assert_fails_with(&fixture.migrate("--plan"), "set ZMS_TOKEN_FILE or ZMS_TOKEN_COMMAND");

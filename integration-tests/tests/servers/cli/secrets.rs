@@ -16,7 +16,7 @@ fn a_client_logs_in_only_with_a_listed_secret_at_a_listed_host() {
     std::fs::write(format!("{secrets}/password"), KafkaCluster::PASSWORD).unwrap();
     let fixture = Deployment::empty();
     fixture.operator.add_cluster_as(fixture.user(), "a", cluster);
-    fixture.done(&format!("cluster set a --property sasl.password=${{file:{secrets}/password}}"));
+    fixture.done(&format!("cluster set a --force --property sasl.password=${{file:{secrets}/password}}"));
     fixture.operator.create_nodes(&[(&fixture.expand("/zms/topic/$T"), r#"{"schema":1,"cluster":"a"}"#)]);
 
     // The user has no rights, so a denial shows that the broker has received the password.
@@ -69,7 +69,7 @@ fn doctor_reports_the_references_in_open_entries_of_topics_and_groups() {
 fn doctor_says_once_why_it_cannot_use_a_cluster() {
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T --topic $T");
-    fixture.done("cluster set b --property sasl.password=${env:OTHER}");
+    fixture.done("cluster set b --force --property sasl.password=${env:OTHER}");
     let mut doctor = fixture.operator.command(&["doctor"]);
     let report = child::run(doctor.env("ZMS_SECRETS_ALLOW", "KAFKA_*").env("OTHER", "secret")).stdout;
     assert_eq!(report.matches("which ZMS_SECRETS_ALLOW does not list").count(), 1, "{report}");

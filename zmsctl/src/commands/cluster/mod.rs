@@ -2,6 +2,7 @@
 
 mod drain;
 mod import;
+mod remove;
 
 use std::time::Duration;
 
@@ -10,26 +11,23 @@ use serde_json::{Value, json};
 use zms_core::metadata::PoolSettings;
 use zms_sdk::{
     ClusterName,
-    admin::{Admin, BrokerKind, ClusterMeta, EntryName, Format, shown_properties},
+    admin::{Admin, AdminError, BrokerKind, ClusterMeta, EntryName, Format, shown_properties},
 };
 
 use self::{drain::DrainArgs, import::ImportArgs};
 use crate::{
     args::{ForceArgs, NewEntryArgs, parse_setting, update_settings},
-    context::Context,
+    context::{Context, Output},
     error::CommandError,
     java_entries,
-    ops::{edits::clusters, failure_topics::links::loss::Losses},
-    output::{print::note, view::View, warnings},
+    ops::{edits::clusters, migration::drain_job::DrainJob, registry::dry_run::DryRun},
+    output::{print::note, view::View},
 };
 
 const COLUMNS: &[&str] = &["name", "broker", "bootstrap", "clusterId", "format", "pool"];
 
 /// The highest limit that the file of `apply` accepts too.
 const MAX_LIMIT: u64 = i32::MAX as u64;
-
-/// The timeout for reading a new cluster's id.
-const ID_TIMEOUT: Duration = Duration::from_secs(3);
 
 const ADD_EXAMPLES: &str = "\
 Examples:
@@ -49,7 +47,7 @@ pub(crate) enum Command {
     /// Register the topics and consumer groups that a cluster already has. Safe to repeat.
     #[command(after_help = import::HELP)]
     Import(ImportArgs),
-    /// Change a cluster. Running clients apply the change.
+    /// Change a cluster. Running clients apply the change. A new address or new credentials are tried first.
     Set(SetArgs),
     #[command(flatten)]
     Java(java_entries::Command),
@@ -73,7 +71,8 @@ pub(crate) enum Command {
         /// The broker's brokerName.
         broker: String,
     },
-    /// Remove a cluster that no topic or group uses, and that has no unhandled message of a group.
+    /// Remove a cluster that no topic or group uses, and that has no unhandled message of a group. Names the
+    /// topics that stay on its brokers.
     ///
     /// With --force, the groups' unhandled messages are abandoned: they stay on the brokers, and no group
     /// receives them.
@@ -129,6 +128,9 @@ pub(crate) struct SetArgs {
     /// Take the cluster out of its pool, and remove its limits. Its topics stay.
     #[arg(long, conflicts_with_all = ["pool", "max_replicas", "max_rate"])]
     no_pool: bool,
+    /// Store an address or credentials even if they do not work from here.
+    #[arg(long)]
+    force: bool,
 }
 
 #[derive(Debug, Args)]
@@ -161,13 +163,21 @@ impl Command {
         let admin = context.admin();
         match self {
             Self::Add(args) => args.run(&admin.await?, context.timeout()).await,
-            Self::Set(args) => args.run(&admin.await?).await,
+            Self::Set(args) => args.run(&admin.await?, context.timeout()).await,
             Self::Import(args) => args.run(context).await,
             Self::Drain(args) => args.run(context).await,
             Self::Java(command) => command.run(&admin.await?, EntryName::Cluster).await,
             Self::Show { name } => {
-                let cluster = admin.await?.cluster(&name).await?;
-                Ok(View::One(json(name.as_str(), &cluster)))
+                let admin = admin.await?;
+                let mut value = json(name.as_str(), &admin.cluster(&name).await?);
+                if let Some(job) =
+                    DrainJob::read(&**admin.registry(), &name).await.map_err(AdminError::from)?
+                {
+                    let drain = job.status(&admin, &name).await?;
+                    value["drain"] =
+                        if context.output() == Output::Json { json!(drain) } else { json!(drain.counts()) };
+                }
+                Ok(View::One(value))
             }
             Self::List => Ok(View::entries(COLUMNS, &admin.await?.clusters().await?, json)),
             Self::ForgetBroker { name, broker } => {
@@ -176,16 +186,7 @@ impl Command {
                 let value = json!({ "cluster": name.as_str(), "broker": broker, "topics": topics });
                 Ok(View::Report { text, value, failure: None })
             }
-            Self::Remove { name, force } => {
-                let losses = Box::pin(Losses::of_cluster_removal(context, &name)).await?;
-                warnings::accept_losses(losses, force.safety())?;
-                let Losses(unread) = Box::pin(Losses::without_group(context, &name)).await;
-                admin.await?.remove_cluster(&name, force.safety()).await?;
-                for line in unread {
-                    note(&format!("warning: {line}"));
-                }
-                Ok(View::removed("cluster", name.as_str()))
-            }
+            Self::Remove { name, force } => Box::pin(remove::run(context, &name, force.safety())).await,
         }
     }
 }
@@ -208,7 +209,7 @@ impl AddArgs {
         let mut cluster = admin.add_cluster(&self.name, self.entry.format(admin, None).await?, fill).await?;
         java_entries::warn(admin, [EntryName::Cluster(self.name.clone())]).await;
         if self.settings.kafka_id.is_none() && !self.no_kafka_id {
-            match clusters::stable_id(admin, &self.name, &cluster, timeout.min(ID_TIMEOUT)).await {
+            match clusters::stable_id(admin, &self.name, &cluster, timeout.min(clusters::ID_TIMEOUT)).await {
                 Ok(None) => {}
                 Ok(Some(id)) => {
                     cluster =
@@ -231,12 +232,14 @@ impl AddArgs {
 }
 
 impl SetArgs {
-    async fn run(self, admin: &Admin) -> Result<View, CommandError> {
-        let change = |cluster: &mut ClusterMeta| {
+    async fn run(self, admin: &Admin, timeout: Duration) -> Result<View, CommandError> {
+        let apply = |cluster: &mut ClusterMeta, warns: bool| {
             if let Some(bootstrap) = &self.bootstrap {
                 cluster.bootstrap.clone_from(bootstrap);
             }
-            self.settings.apply(cluster, &self.unset_property);
+            let mut unset = self.unset_property.clone();
+            unset.retain(|name| warns || cluster.properties.contains_key(name));
+            self.settings.apply(cluster, &unset);
             if self.no_pool {
                 cluster.set_pool_settings(&PoolSettings::default());
             }
@@ -244,7 +247,12 @@ impl SetArgs {
         if let Some(pool) = &self.settings.pool {
             clusters::check_pool(admin, pool, &self.name, &admin.cluster(&self.name).await?).await?;
         }
-        let cluster = admin.set_cluster(&self.name, change).await?;
+        let trial = Admin::new(DryRun::over(admin.registry().clone()));
+        trial.set_cluster(&self.name, |cluster| apply(cluster, false)).await?;
+        if !self.force {
+            clusters::try_connection((admin, &trial), &self.name, timeout).await?;
+        }
+        let cluster = admin.set_cluster(&self.name, |cluster| apply(cluster, true)).await?;
         if self.bootstrap.is_some() {
             record_producer_expiration(admin, &self.name).await?;
         }

@@ -2,22 +2,29 @@
 
 use std::time::Duration;
 
-use zms_core::{
-    metadata::{BrokerKind, path},
-    migration::Record,
-    routing::resolve::ASSUMED_PRODUCER_EXPIRATION,
-};
+use zms_core::{metadata::BrokerKind, routing::resolve::ASSUMED_PRODUCER_EXPIRATION};
 use zms_sdk::{
-    ClusterName,
+    ClusterName, TopicName,
     admin::{Admin, AdminError, ClusterMeta},
+    producer::FailureKind,
     spi::BrokerSettings,
 };
 
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    ops::{brokers::endpoint::Endpoint, placement::ensure_one_engine},
+    ops::{
+        brokers::{
+            Brokers,
+            endpoint::{Endpoint, has_engine},
+        },
+        placement::ensure_one_engine,
+        problem::Problem,
+    },
 };
+
+/// The timeout for reading the id of a cluster that may be down.
+pub(crate) const ID_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Asks the brokers for the cluster's id. Returns `None` for brokers without a stable one.
 pub(crate) async fn stable_id(
@@ -77,6 +84,64 @@ pub(crate) async fn record_producer_expiration(
     Ok(None)
 }
 
+/// Fails unless the brokers accept the address and the credentials of `changed`, and are the same cluster as
+/// before. `changed` reads the entry with the change. Other settings are not tried, so that they can be edited
+/// during an outage.
+pub(crate) async fn try_connection(
+    (current, changed): (&Admin, &Admin),
+    name: &ClusterName,
+    timeout: Duration,
+) -> Result<(), CommandError> {
+    let Ok(before) = current.cluster(name).await else { return Ok(()) };
+    let after = changed.cluster(name).await?;
+    let credentials = |cluster: &ClusterMeta| {
+        let is_credential =
+            |key: &str| ["security.", "sasl.", "ssl.", "https."].iter().any(|it| key.starts_with(it));
+        cluster.properties.clone().into_iter().filter(|(key, _)| is_credential(key)).collect::<Vec<_>>()
+    };
+    let has_moved = before.bootstrap != after.bootstrap;
+    if !has_engine(name, &after) || (!has_moved && credentials(&before) == credentials(&after)) {
+        return Ok(());
+    }
+    let refused = |reason: String| {
+        CommandError::Refused(format!(
+            "the new settings do not work from here: {reason}; nothing was changed. --force stores them anyway"
+        ))
+    };
+    let brokers =
+        Brokers::connect(changed, name, timeout).await.map_err(|problem| refused(problem.message))?;
+    if after.broker == BrokerKind::RocketMq {
+        try_a_topic(changed, &brokers).await.map_err(|problem| refused(problem.message))?;
+    }
+    // Without an id in the entry, only the old address tells which cluster is meant.
+    if has_moved
+        && before.kafka_id.is_none()
+        && after.kafka_id.is_none()
+        && brokers.capabilities().stable_cluster_id
+        && let Ok(old) = Brokers::connect(current, name, timeout.min(ID_TIMEOUT)).await
+        && old.id != brokers.id
+    {
+        return Err(refused(format!(
+            "they lead to the cluster {}, and the current ones to {}",
+            brokers.id, old.id
+        )));
+    }
+    Ok(())
+}
+
+/// `RocketMQ`'s name servers answer without credentials, so only a request to a broker tries those.
+async fn try_a_topic(admin: &Admin, brokers: &Brokers) -> Result<(), Problem> {
+    let mut topics = admin.topics().await?;
+    topics.retain(|entry| matches!(&entry.meta, Ok(Some(topic)) if topic.cluster == *brokers.cluster()));
+    let Some(topic) = topics.iter().find_map(|entry| TopicName::new(&entry.name).ok()) else { return Ok(()) };
+    let read =
+        brokers.request("cannot read a topic", move |it| match it.admin.log_ranges(&topic, it.timeout) {
+            Err(error) if error.kind != FailureKind::UnknownTopic => Err(error),
+            _ => Ok(()),
+        });
+    read.await
+}
+
 /// Fails if the cluster would join a pool with another kind of broker.
 pub(crate) async fn check_pool(
     admin: &Admin,
@@ -99,15 +164,7 @@ pub(crate) async fn forget_broker(
 ) -> Result<Vec<String>, CommandError> {
     let admin = context.admin().await?;
     // A migration stores offsets by partition number.
-    let migrated = admin.registry().children(path::MIGRATIONS).await.map_err(AdminError::from)?;
-    for topic in migrated.unwrap_or_default().iter().filter_map(|name| name.parse().ok()) {
-        let record = admin.migration(&topic).await?.filter(Record::is_running);
-        if record.is_some_and(|record| record.from.iter().chain(&record.to).any(|it| *it == cluster)) {
-            return Err(CommandError::Refused(format!(
-                "topic {topic} is migrating from or to cluster {cluster}; end that first, as `zmsctl migrate status {topic}` describes"
-            )));
-        }
-    }
+    admin.refuse_if_migrating(&cluster).await?;
     let client = Endpoint::read(&admin, &cluster).await?.admin()?;
     let timeout = context.timeout();
     run_blocking(move || match client.forget_broker(&broker, timeout) {
