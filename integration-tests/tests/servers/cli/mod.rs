@@ -1,7 +1,9 @@
 //! Checks that `zmsctl` stays compatible, deletes only what it may and prints no secret. The target
 //! `commands` has its other tests.
 
+mod clusters;
 mod compatibility;
+mod dead_groups;
 mod escaping;
 mod getting_started;
 mod lifecycle;
