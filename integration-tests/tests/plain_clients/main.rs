@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
+mod cluster_move;
+mod estate;
 mod expiry;
 mod failed_reads;
 mod manual;
