@@ -225,7 +225,7 @@ async fn offsets_listed_as_done_are_not_redelivered() {
     eventually("the rest is done", || cluster.committed(0) == Some(10)).await;
     assert_eq!(script.started(0), [2, 3, 5, 8, 9]);
     assert_eq!((counts(&sub).handled, counts(&sub).already_done), (5, 3));
-    assert_eq!(cluster.state().commit_metadata[&0], "", "nothing is done above the committed offset");
+    assert_eq!(cluster.state().commit_metadata[&0], "zms1", "nothing is done above the committed offset");
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 

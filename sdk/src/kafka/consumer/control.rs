@@ -1,6 +1,6 @@
 //! Pause, seek, commit and offset lookups, for the polling thread and its rebalance listener.
 
-use std::time::Duration;
+use std::{collections::HashSet, time::Duration};
 
 use rdkafka::TopicPartitionList;
 
@@ -41,7 +41,12 @@ impl<'a> Control<'a> {
     pub(super) fn commit_list(&self, offsets: &[CommittedOffset]) -> Result<TopicPartitionList, EngineError> {
         let mut list = offset_list(self.topic, offsets)?;
         let prefetch = self.context.prefetch.lock();
-        set_leader_epochs(&mut list, |partition, offset| prefetch.epoch_before(partition, offset));
+        // An epoch without metadata shows `zmsctl` that another client library has made the commit.
+        let unmarked: HashSet<_> =
+            offsets.iter().filter(|it| it.metadata.is_empty()).map(|it| it.partition).collect();
+        set_leader_epochs(&mut list, |partition, offset| {
+            prefetch.epoch_before(partition, offset).filter(|_| !unmarked.contains(&partition))
+        });
         Ok(list)
     }
 

@@ -108,13 +108,14 @@ impl StartTag {
 }
 
 impl CommitMetadata {
-    /// Marks encoded metadata as that of a reader without a registry.
+    /// Marks encoded metadata as this SDK's, even if it is empty, and as that of a reader without a registry.
     #[doc(hidden)]
-    pub fn mark_without_registry(text: &str) -> String {
-        format!("{} {WITHOUT_REGISTRY}", if text.is_empty() { VERSION } else { text })
+    pub fn marked(text: String, is_without_registry: bool) -> String {
+        let text = if text.is_empty() { VERSION.to_owned() } else { text };
+        if is_without_registry { format!("{text} {WITHOUT_REGISTRY}") } else { text }
     }
 
-    /// Returns whether metadata has the [mark](Self::mark_without_registry).
+    /// Returns whether metadata has the [mark](Self::marked) of a reader without a registry.
     #[doc(hidden)]
     pub fn is_without_registry(text: &str) -> bool {
         text.split_ascii_whitespace().any(|word| word == WITHOUT_REGISTRY)

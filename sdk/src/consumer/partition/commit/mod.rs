@@ -129,8 +129,8 @@ impl OffsetCommitter {
         let context = if self.sends_metadata() { *self.common_metadata() } else { CommitContext::default() };
         let offsets = request.commits.iter().map(|(epoch, commit)| {
             let mut metadata = context.append_to(commit.offset, &commit.metadata);
-            if self.is_without_registry && self.sends_metadata() {
-                metadata = CommitMetadata::mark_without_registry(&metadata);
+            if self.sends_metadata() {
+                metadata = CommitMetadata::marked(metadata, self.is_without_registry);
             }
             CommittedOffset { partition: epoch.partition, offset: commit.offset, metadata }
         });

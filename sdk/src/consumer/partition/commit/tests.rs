@@ -79,7 +79,7 @@ fn after_a_crash_only_what_was_not_done_at_the_last_commit_is_handled() {
     assert_eq!(deliver(&third, 3..10), [3, 4, 6, 7]);
     handle(&third, [7, 4, 6, 3]);
     commit(&third, &client).unwrap();
-    let end = CommittedOffset { partition: 0, offset: 10, metadata: String::new() };
+    let end = CommittedOffset { partition: 0, offset: 10, metadata: "zms1".to_owned() };
     assert_eq!(client.stored(), Some(end));
 }
 
