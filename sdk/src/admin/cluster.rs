@@ -7,7 +7,7 @@ use zms_core::{
     metadata::{
         BrokerKind, ClusterMeta, Format, GroupMeta, TopicMeta,
         name::ClusterName,
-        path::{LAYOUTS, MIGRATIONS},
+        path::{self, LAYOUTS, MIGRATIONS},
         property::{self, Scope, combination::check_cluster},
     },
     migration::Record,
@@ -19,7 +19,10 @@ use super::{
     store::{ATTEMPTS, EntryKind, RoutedEntry, contended},
     validate::{ensure_unused, refused_settings},
 };
-use crate::{config::address, registry::port::RegistryError};
+use crate::{
+    config::address,
+    registry::port::{Op, RegistryError},
+};
 
 const CONCURRENT_READS: usize = 64;
 
@@ -112,7 +115,14 @@ impl Admin {
             if safety == Safety::Checked {
                 self.refuse_if_used(name).await?;
             }
+            let path = path::cluster(name);
+            let entry = self.store.registry.read(&path).await?;
             if self.store.remove::<ClusterMeta>(name.as_str(), Vec::new()).await? {
+                // A transaction cannot check that no migration has started. None can start from now on.
+                if let (Err(refusal), Some(entry)) = (self.refuse_if_migrating(name).await, entry) {
+                    self.store.commit(vec![Op::Create { path, data: entry.data }]).await?;
+                    return Err(refusal);
+                }
                 if let Err(error) = self.remove_layouts(name).await {
                     tracing::warn!(cluster = %name, %error, "cannot delete the cluster's nodes under {LAYOUTS}");
                 }

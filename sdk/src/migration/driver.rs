@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::future::try_join_all;
 use tokio::{
     sync::{OwnedSemaphorePermit, watch},
     time::Instant,
@@ -18,7 +19,7 @@ use zms_core::{
     },
     migration::{
         Blocker, BrokerAction, Coordinator, FenceKind, Mode, NodeState, ObservedState, PartitionRequest,
-        Phase, Record, Step, Task, TaskOutcome, Warning, Write,
+        Phase, Record, Step, Task, TaskOutcome, Warning, Write, WriteOp,
     },
 };
 
@@ -321,6 +322,8 @@ impl Driver {
         options: Option<&MigrationOptions>,
     ) -> Result<(), MigrationError> {
         let after = write.stored_record(&self.topic);
+        let is_idle = !state.migration().is_some_and(Record::is_running);
+        let after_start = after.clone().filter(|after| is_idle && after.is_running());
         // A round that begins with a readiness check continues in `fence` without these requests.
         let is_new_round = |after: &&Record| {
             state.migration().is_some_and(|before| before.id == after.id && before.round != after.round)
@@ -359,6 +362,12 @@ impl Driver {
                 complete = complete.taken_along(&self.topic);
             }
         }
+        if let Some(started) = after_start {
+            match self.cluster_guards(&started).await {
+                Ok(guards) => complete.ops.extend(guards),
+                Err(error) => return self.retry_or_fail(error).await,
+            }
+        }
         let result = commit(&*self.shared.registry, complete).await;
         self.coordinator.wrote(written(&result));
         match result {
@@ -375,6 +384,20 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    /// Returns the checks that keep a migration from starting on a cluster that is being removed.
+    async fn cluster_guards(&self, started: &Record) -> Result<Vec<WriteOp>, RegistryError> {
+        // A forced migration needs nothing from its source, whose entry may be gone.
+        let source = started.from.iter().filter(|_| started.mode != Mode::Forced);
+        let guards = source.chain(&started.to).map(|cluster| async move {
+            let path = path::cluster(cluster);
+            match self.shared.registry.read(&path).await? {
+                Some(node) => Ok(WriteOp::Check { path, version: node.version }),
+                None => Err(RegistryError::Missing { path }),
+            }
+        });
+        try_join_all(guards).await
     }
 
     /// Remembers the plain groups and commits their start offsets, before any producer is paused. Returns

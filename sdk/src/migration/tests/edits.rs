@@ -64,3 +64,30 @@ async fn edits_after_the_cutover_block_nothing() {
     deployment.convert_target(Format::Json).await;
     assert_eq!(deployment.resume_to_end().await.unwrap(), MigrationOutcome::Moved(cluster("b")));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_migration_does_not_start_if_its_target_is_removed_after_the_checks() {
+    let deployment = Deployment::new().await;
+    let slow = Arc::new(FaultyRegistry::after(0, &deployment.registry));
+    let run = deployment.migrator_with(Arc::clone(&slow) as _).start(&topic("orders"), to_b());
+    slow.died.notified().await;
+    deployment.admin().remove_cluster(&cluster("b"), Safety::Checked).await.unwrap();
+    slow.revive();
+    run.end().await.unwrap_err();
+    assert!(deployment.migrator().running().await.unwrap().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_cluster_stays_if_a_migration_starts_during_its_removal() {
+    let deployment = Deployment::new().await;
+    let slow = Arc::new(FaultyRegistry::after(0, &deployment.registry));
+    let (admin, target) = (Admin::new(Arc::clone(&slow) as _), cluster("b"));
+    let start = async {
+        slow.died.notified().await;
+        deployment.interrupt_in_prepare(to_b(), Duration::from_secs(5)).await;
+        slow.revive();
+    };
+    let (removed, ()) = tokio::join!(admin.remove_cluster(&target, Safety::Forced), start);
+    assert!(matches!(removed, Err(AdminError::Moving { .. })), "{removed:?}");
+    assert!(deployment.registry.read("/zms/cluster/b").await.unwrap().is_some());
+}

@@ -13,12 +13,13 @@ use crate::registry::{
     port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session},
 };
 
-/// The fatal write neither takes effect nor returns.
+/// The fatal write neither takes effect nor returns until [`FaultyRegistry::revive`].
 #[derive(Debug)]
 pub(super) struct FaultyRegistry {
     inner: MemoryRegistry,
     writes_left: AtomicUsize,
     pub(super) died: Notify,
+    revived: Notify,
     max_ops: usize,
 }
 
@@ -29,6 +30,7 @@ impl FaultyRegistry {
             inner: registry.connect(),
             writes_left: AtomicUsize::new(writes),
             died: Notify::new(),
+            revived: Notify::new(),
             max_ops: usize::MAX,
         }
     }
@@ -36,6 +38,11 @@ impl FaultyRegistry {
     /// Never dies, and rejects transactions with more operations than this.
     pub(super) fn limited(max_ops: usize, registry: &MemoryRegistry) -> Self {
         Self { max_ops, ..Self::after(usize::MAX, registry) }
+    }
+
+    pub(super) fn revive(&self) {
+        self.writes_left.store(usize::MAX, Ordering::SeqCst);
+        self.revived.notify_one();
     }
 }
 
@@ -52,7 +59,10 @@ impl Registry for FaultyRegistry {
             return self.inner.commit(ops);
         }
         self.died.notify_one();
-        Box::pin(std::future::pending())
+        Box::pin(async {
+            self.revived.notified().await;
+            self.inner.commit(ops).await
+        })
     }
 
     fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
