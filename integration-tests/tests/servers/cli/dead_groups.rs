@@ -42,3 +42,18 @@ fn a_deleted_group_blocks_until_an_operator_confirms_that() {
     fixture.expect_state("$T-job", "ready");
     fixture.done(&format!("{RETIRE} --plan"));
 }
+
+#[test]
+fn an_entry_without_offsets_is_dismissed_only_by_name_and_then_releases_the_migration() {
+    let fixture = deployment("");
+    fixture.done("produce $T old --partition 0 --count 3");
+    fixture.done("group add $T-gone --topic $T");
+    let migration = fixture.start("");
+    fixture.await_status(|status| status["waitsFor"].to_string().contains("-gone"));
+
+    let report = fixture.run("migrate dismiss --state deleted --yes -o json").expect(0).json();
+    assert_eq!((names(&report).len(), &report["leftAlone"]), (0, &json!([fixture.expand("$T-gone")])));
+    let report = fixture.run("migrate dismiss --state deleted --match *-gone --yes -o json").expect(0).json();
+    assert_eq!(names(&report), [fixture.expand("$T-gone")]);
+    migration.wait().expect(0);
+}

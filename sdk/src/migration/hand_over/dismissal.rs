@@ -86,10 +86,34 @@ impl Migrator {
     #[doc(hidden)]
     pub async fn dismiss_all(&self, topic: &TopicName, groups: Vec<String>) -> Result<(), MigrationError> {
         let shared = &self.shared.patient();
-        let inquiry = searching(shared, topic).await?.only_groups(groups);
+        let inquiry = searching(shared, topic).await?.only_groups(groups.clone());
         inquiry.update_with(PlainGroup::dismiss).await?;
-        inquiry.update_share_groups(ShareGroup::dismiss).await
+        inquiry.update_share_groups(ShareGroup::dismiss).await?;
+        dismiss_entries(shared, topic, groups).await
     }
+}
+
+/// Stores the dismissal of the registered groups that the brokers do not know, because a running migration
+/// waits for them all the same.
+async fn dismiss_entries(
+    shared: &Shared,
+    topic: &TopicName,
+    names: Vec<String>,
+) -> Result<(), MigrationError> {
+    let Some(route) = store::route(shared, topic).await? else { return Ok(()) };
+    let Some(source) = route.closing.as_ref().or(route.is_leaving.then_some(&route.home)) else {
+        return Ok(());
+    };
+    let entries = shared.groups.read().await?;
+    for name in names.into_iter().filter(|name| entries.contains_key(name)) {
+        if store::plain_group(shared, topic, &name).await?.is_none() {
+            let mut group = PlainGroup::found(name, source, &route);
+            group.follow(&route);
+            group.dismiss();
+            store::write(shared, topic, None, Some(&group)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Covers the groups on the topic's cluster and on the one that it has last left.

@@ -125,9 +125,12 @@ impl<'a> Inquiry<'a> {
         groups.sort_by(|one, other| one.group.name.cmp(&other.group.name));
         self.read_brokers(&mut groups).await;
         join_all(groups.iter_mut().map(|it| self.conclude(it)).collect::<Vec<_>>()).await;
+        let is_migrating = route.is_leaving || route.closing.is_some();
         for it in &mut groups {
-            it.is_obsolete =
-                it.group.has_vanished(&it.copies) || self.now_reads_registry(it, &bindings).await?;
+            // A coordinator needs the dismissal for as long as it could wait for the group's entry.
+            let is_needed = it.group.is_dismissed && is_migrating;
+            let has_vanished = it.group.has_vanished(&it.copies) && !is_needed;
+            it.is_obsolete = has_vanished || self.now_reads_registry(it, &bindings).await?;
         }
         Ok(groups)
     }

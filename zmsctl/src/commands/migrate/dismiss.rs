@@ -131,10 +131,10 @@ impl DismissArgs {
     }
 }
 
-fn listing(Selected { groups, spared, .. }: &Selected) -> String {
+fn listing(Selected { groups, spared, unused, .. }: &Selected) -> String {
     let row = |Candidate { group, state, unread, topics, removes_entry }: &Candidate| {
         let topics = names_within(topics.iter().map(String::as_str), LINE_OF_NAMES / 3);
-        let entry = removes_entry.then_some("removed");
+        let entry = removes_entry.then_some("to remove");
         json!({ "group": group, "state": state, "unread": unread, "entry": entry, "topics": topics })
     };
     let rows: Vec<_> = groups.iter().map(row).collect();
@@ -148,10 +148,19 @@ fn listing(Selected { groups, spared, .. }: &Selected) -> String {
         text +=
             &(wrap::hanging("", &format!("left alone, because they run or cannot be read: {names}")) + "\n");
     }
+    if !unused.is_empty() {
+        let names = names_within(unused.iter().map(String::as_str), LINE_OF_NAMES);
+        let line = format!(
+            "left alone, because they may have yet to run for the first time: {names}. Add --match for those \
+             that were deleted"
+        );
+        text += &(wrap::hanging("", &line) + "\n");
+    }
     text
 }
 
-fn report(Selected { groups, spared, gaps }: &Selected, text: String, is_done: bool) -> View {
+fn report(Selected { groups, spared, unused, gaps }: &Selected, text: String, is_done: bool) -> View {
+    let spared = [&spared[..], unused].concat();
     let failure =
         gaps.first().map(|gap| CommandError::Unavailable(format!("other groups may match, because {gap}")));
     View::Report { value: json!({ "plan": !is_done, "groups": groups, "leftAlone": spared }), text, failure }

@@ -55,6 +55,8 @@ pub(crate) struct Selected {
     pub(crate) groups: Vec<Candidate>,
     /// The groups that match a pattern, but run or cannot be read.
     pub(crate) spared: Vec<String>,
+    /// The registered groups without offsets that no migration has seen, and no pattern has selected.
+    pub(crate) unused: Vec<String>,
     /// The reasons why groups may be missing.
     pub(crate) gaps: Vec<String>,
 }
@@ -77,7 +79,13 @@ impl Selector<'_> {
         }
         if self.state == Some(GroupState::Deleted) {
             let is_new = |name: &str| self.matches(name) && !by_group.contains_key(name);
-            selected.groups = unused_entries(context, &snapshot, &topics, is_new).await?;
+            let unused = unused_entries(context, &snapshot, &topics, is_new).await?;
+            // A group that has yet to run for the first time looks the same, so the operator must name them.
+            if self.patterns.is_empty() {
+                selected.unused = unused.into_iter().map(|candidate| candidate.group).collect();
+            } else {
+                selected.groups = unused;
+            }
         }
         for (group, mut readers) in by_group {
             // A group that runs on one topic is alive on all.
