@@ -143,7 +143,7 @@ impl fmt::Display for MigrationReport {
         if self.stragglers > 0 {
             write!(
                 f,
-                ", the groups handled {} on the source, and a plain producer there no longer reaches any group",
+                ", {} reached the source, and a plain producer there no longer reaches any group",
                 plural(self.stragglers, "late message")
             )?;
         }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Write as _};
 
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
-use zms_core::migration::{Record, Risk};
+use zms_core::migration::{PastCutoverOffsets, Record, Risk};
 use zms_sdk::{
     GroupName, TopicName,
     migration::{
@@ -32,9 +32,12 @@ const LATE_WRITES: &str = "late writes to";
 
 /// For the report of one topic.
 pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {
-    if let View::Report { value, text, .. } = &mut view
-        && value["ending"].get("moved").is_some()
-    {
+    let has_moved = matches!(&view, View::Report { value, .. } if value["ending"].get("moved").is_some());
+    // Another operator may have ended the migration with `--accept-stragglers`.
+    if has_moved && last_move(context, topic).await.is_some_and(|last| last.final_to.is_empty()) {
+        super::report::mark_unchecked(&mut view);
+    }
+    if has_moved && let View::Report { value, text, .. } = &mut view {
         let (kind, delayed_by) = read(context, topic).await;
         if !delayed_by.is_empty() {
             let _ = writeln!(text, "  {:18} {}", "delayed by", sanitize(&delayed_by.join(", ")));
@@ -139,7 +142,7 @@ async fn read(context: &Context, topic: &TopicName) -> (Option<FenceKind>, Vec<S
 
 /// Names the offsets that reached the source after the cutover, so that `topic tail` can show their records.
 async fn late_writes(context: &Context, topic: &TopicName) -> Option<String> {
-    let last = context.migration_history(topic).await.ok()?.moves.pop()?;
+    let last = last_move(context, topic).await?;
     let ranges =
         last.drain_to.iter().zip(&last.final_to).enumerate().filter(|(_, (cutover, end))| cutover < end);
     let ranges: Vec<_> = ranges
@@ -147,6 +150,10 @@ async fn late_writes(context: &Context, topic: &TopicName) -> Option<String> {
         .collect();
     let ranges: Vec<_> = ranges.iter().map(String::as_str).collect();
     (!ranges.is_empty()).then(|| first_few(&ranges))
+}
+
+async fn last_move(context: &Context, topic: &TopicName) -> Option<PastCutoverOffsets> {
+    context.migration_history(topic).await.ok()?.moves.pop()
 }
 
 async fn accepts_stranded_producers(context: &Context, topic: &TopicName) -> bool {

@@ -87,10 +87,7 @@ pub(super) fn pauses(report: &MigrationReport) -> String {
 fn stragglers(number: u64) -> String {
     match number {
         0 => "none seen".to_owned(),
-        _ => format!(
-            "the groups consumed {} that reached the old cluster after the cutover",
-            plural(number, "message")
-        ),
+        _ => format!("{} reached the old cluster after the cutover", plural(number, "message")),
     }
 }
 

@@ -578,6 +578,8 @@ impl Blocker {
 fn last_write(quiet: Duration, has_seen_write: bool) -> String {
     if has_seen_write {
         format!("the last was {} ago", short(quiet))
+    } else if quiet.is_zero() {
+        "the time of the last one is not known yet".to_owned()
     } else {
         format!("there has been none for at least {}", short(quiet))
     }
