@@ -151,7 +151,11 @@ impl Migrator {
         options: &MigrationOptions,
     ) -> Option<Preflight> {
         let record = self.migration_to_join(topic, options).await?;
-        let detail = format!("{topic} already follows the topic of its group to {}", options.to);
+        let detail = if options.is_taken_along || record.was_taken_along() {
+            format!("{topic} already follows the topic of its group to {}", options.to)
+        } else {
+            format!("another coordinator has started its migration to {}", options.to)
+        };
         let is_uncopied = options.copies_history
             && !options.is_taken_along
             && record.history_copy().is_none()
@@ -199,6 +203,7 @@ impl Migrator {
 
     /// Returns the migration that takes a retry or dead-letter topic to the requested cluster, or has done so.
     /// Each coordinator of its parent tries to start one, and so does a program that moves them one by one.
+    /// Two coordinators of one drain share the migrations of all topics in the same way.
     async fn migration_to_join(&self, topic: &TopicName, options: &MigrationOptions) -> Option<Record> {
         // A controller acts only on the state that it has seen.
         if options.precondition.is_some() {
@@ -210,7 +215,9 @@ impl Migrator {
             options.mode == Mode::Forced && record.mode != Mode::Forced && record.is_running();
         let is_requested = *position.destination() == options.to && record.to.as_ref() == Some(&options.to);
         let is_taken_along = options.is_taken_along || record.was_taken_along();
-        (is_requested && is_taken_along && !waits_for_dead_source).then_some(position.record)
+        let is_same_drain = options.joins_others && record.history_copy().is_some() == options.copies_history;
+        (is_requested && (is_taken_along || is_same_drain) && !waits_for_dead_source)
+            .then_some(position.record)
     }
 }
 

@@ -77,6 +77,7 @@ impl Selection {
     /// order does not matter, so the drain of a cluster moves them in fast mode.
     fn options_for(&self, topic: &TopicName, each: &MigrationOptions) -> MigrationOptions {
         let mut options = each.clone();
+        options.joins_others = !matches!(self, Self::Topics(_));
         options.copies_history |= each.copied_topics.contains(topic);
         if let Self::Targets(targets) = self {
             options.to = targets.get(topic).unwrap_or(&each.to).clone();
@@ -103,6 +104,9 @@ impl ClusterDrain {
         Self::spawn(migrator, options.concurrency, |mut scheduler| async move {
             let each = &options.each;
             let Work { jobs, batch, arrived } = Work::read(&scheduler.migrator, &from, each).await?;
+            for job in jobs.iter().filter(|job| matches!(job.action, Ok(Action::Resume(..)))) {
+                scheduler.migrator.update_wait(&job.topic, each).await?;
+            }
             let optional: Vec<_> =
                 jobs.iter().filter(|job| job.is_optional()).map(|job| job.topic.clone()).collect();
             scheduler.run(jobs, batch).await;

@@ -23,6 +23,8 @@ pub struct MigrationOptions {
     pub(super) copied_topics: Arc<BTreeSet<TopicName>>,
     /// The topic is a retry or dead-letter topic that follows the topic of its group.
     pub(super) is_taken_along: bool,
+    /// Another process may be running the same drain, and may start this migration first.
+    pub(super) joins_others: bool,
     /// The caller has not asked for this topic, and does not fail if it stays.
     pub(super) is_optional: bool,
     /// A dead-letter topic that is taken along gets a history copy if that is possible.
@@ -81,6 +83,7 @@ impl MigrationOptions {
             copies_history: false,
             copied_topics: Arc::default(),
             is_taken_along: false,
+            joins_others: false,
             is_optional: false,
             copies_letters: true,
             accepted_risks: Vec::new(),

@@ -1,6 +1,7 @@
 //! Displays the progress of a cluster drain.
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet, HashMap, HashSet},
     io::{self, IsTerminal},
     time::{Duration, Instant},
@@ -11,7 +12,7 @@ use serde_json::json;
 use zms_core::consumer::retry_topic;
 use zms_sdk::{
     GroupName, TopicName,
-    migration::{DrainProgress, Phase, TopicState, Warning},
+    migration::{DrainProgress, Phase, TopicDrain, TopicState, Warning},
 };
 
 use super::{
@@ -26,7 +27,7 @@ use crate::{
         progress,
     },
     output::print::note,
-    text::{details::is_verbose, escape, fold::shape},
+    text::{details::is_verbose, escape, fold::shape, sanitize},
     wrap,
 };
 
@@ -51,9 +52,25 @@ pub(super) enum DrainDisplay {
 pub(super) struct Waits {
     since: HashMap<(TopicName, String), Instant>,
     printed: HashSet<String>,
+    failed: HashSet<TopicName>,
 }
 
 impl Waits {
+    /// Describes each kind of failure once, because the report may be hours away.
+    fn new_failures(&mut self, progress: &DrainProgress) -> Vec<String> {
+        let names = LazyCell::new(|| progress.topics.iter().map(|it| it.topic.as_str()).collect());
+        let mut lines = Vec::new();
+        for TopicDrain { topic, state } in &progress.topics {
+            if let TopicState::Failed(error) = state
+                && self.failed.insert(topic.clone())
+                && self.printed.insert(shape(&error.to_string(), &names))
+            {
+                lines.push(wrap::hanging("  failed: ", &sanitize(&format!("{topic}: {error}"))));
+            }
+        }
+        lines
+    }
+
     /// Returns the blockers that have lasted, each with its topic.
     fn notable<'a>(&mut self, progress: &'a DrainProgress) -> Vec<(&'a str, String)> {
         let mut before = std::mem::take(&mut self.since);
@@ -92,6 +109,11 @@ impl DrainDisplay {
     }
 
     pub(crate) fn show(&mut self, progress: &DrainProgress) {
+        if let Self::Bar { waits, .. } | Self::Summary { waits, .. } = self {
+            for failure in waits.new_failures(progress) {
+                self.print(&failure);
+            }
+        }
         match self {
             Self::Bar { bar, earlier, waits } => {
                 let counts = TopicCounts::of(progress).after(*earlier);

@@ -3,6 +3,7 @@
 
 mod clusters;
 mod compatibility;
+mod continued_drains;
 mod dead_groups;
 mod escaping;
 mod getting_started;

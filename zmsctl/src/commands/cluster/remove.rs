@@ -36,6 +36,13 @@ pub(super) async fn run(context: &Context, name: &ClusterName, safety: Safety) -
     let (Losses(unread), remainder) =
         tokio::join!(Box::pin(Losses::without_group(context, name)), Box::pin(inventory.remainder(name)));
     admin.remove_cluster(name, safety).await?;
+    for drain in DrainStatus::read_all(&admin)
+        .await?
+        .iter()
+        .filter(|drain| drain.job.to.as_deref() == Some(name.as_str()))
+    {
+        DrainJob::delete(&**admin.registry(), &drain.cluster.parse()?).await.map_err(AdminError::from)?;
+    }
     DrainJob::delete(&**admin.registry(), name).await.map_err(AdminError::from)?;
     warnings::warn_of_each(&unread);
     let mut value = json!({ "removed": "cluster", "name": name.as_str() });

@@ -171,6 +171,7 @@ impl MigrateArgs {
             ));
         }
         let action = if resumed.is_some() {
+            migrator.update_wait(&self.name, &request.options).await?;
             Action::resume()
         } else {
             Action::Start(Box::new(request.options.clone()))

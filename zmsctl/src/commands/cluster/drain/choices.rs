@@ -59,6 +59,10 @@ impl Choices {
         self.to.is_some() || self.to_pool.is_some()
     }
 
+    pub(super) fn copies(&self, topic: &str) -> bool {
+        self.flags.copy_history || self.copy_history_of.iter().any(|pattern| pattern.matches(topic))
+    }
+
     /// Returns the options of each topic, for any target. Fails if a pattern matches no topic, because a
     /// misspelled one would leave that history behind.
     pub(super) async fn options(

@@ -20,14 +20,17 @@ use self::choices::{Choices, Given};
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    foreground::drain_monitor::{Style, not_started, watch},
+    foreground::drain_monitor::{Style, not_started, was_interrupted, watch},
     ops::{
         migration::drain_job::DrainJob,
         placement::{LoadRow, spread::Spread},
     },
     output::{placement, print::note, view::View},
     signal::Interrupt,
-    text::sanitize,
+    text::{
+        fold::{LINE_OF_NAMES, names_within},
+        sanitize,
+    },
     time::now_ms,
 };
 
@@ -76,9 +79,10 @@ impl DrainArgs {
     async fn resolve<'a>(&'a self, context: &'a Context) -> Result<Drain<'a>, CommandError> {
         let from = &self.name;
         let mut words = self.given.0.clone();
+        let mut stored = None;
         if !Choices::parse(&words)?.has_target() {
-            let stored = DrainJob::read(&*context.registry().await?, from).await.map_err(AdminError::from)?;
-            words = [stored.unwrap_or_default().options, words].concat();
+            stored = DrainJob::read(&*context.registry().await?, from).await.map_err(AdminError::from)?;
+            words = stored.iter().flat_map(|job| job.options.clone()).chain(words).collect();
         }
         let choices = Choices::parse(&words)?;
         if !choices.has_target() {
@@ -92,19 +96,33 @@ impl DrainArgs {
         for cluster in choices.to.iter().chain([from]) {
             context.admin().await?.cluster(cluster).await?;
         }
-        Ok(Drain { context, from, words, choices })
+        let drain = Drain { context, from, words, choices };
+        if let Some(stored) = stored.filter(|_| !self.given.0.is_empty()) {
+            drain.refuse_late_copy(stored).await?;
+        }
+        Ok(drain)
     }
 }
 
 impl Drain<'_> {
     async fn run(&self, mut interrupt: Interrupt) -> Result<View, CommandError> {
         let started = interrupt.cancellable(Box::pin(self.start())).await;
-        let Started { migrator, drain, unplaced, earlier } = started.unwrap_or_else(|| Err(not_started()))?;
+        let Started { migrator, drain, mut unplaced, earlier, listed } =
+            started.unwrap_or_else(|| Err(not_started()))?;
         let style = Style::Cluster { earlier: earlier.len() as u64 };
         let (mut ended, preflights) = tokio::select! {
             watched = watch(drain, &mut interrupt, self.context.output(), style) => watched?,
             never = migrator.show_presence(Subject::Drain(self.from)) => match never {},
         };
+        if !was_interrupted(&ended) {
+            let is_new = |topic: &TopicName| {
+                !listed.contains(topic.as_str()) && ended.topics.iter().all(|it| it.topic != *topic)
+            };
+            for topic in self.topics_on_source().await?.iter().flat_map(TopicName::new).filter(is_new) {
+                let detail = format!("it came to {} while the drain ran", self.from);
+                unplaced.entry(topic).or_insert(Check::block("registry", detail, "continue the drain"));
+            }
+        }
         ended.topics.extend(unplaced.into_iter().map(|(topic, reason)| {
             let refusal = MigrationError::Refused(vec![Blocker::Check(Box::new(reason))]);
             TopicDrain { topic, state: TopicState::Failed(refusal) }
@@ -117,28 +135,46 @@ impl Drain<'_> {
         let each = self.choices.options(self.context).await?(self.choices.to.as_ref().unwrap_or(self.from));
         let options = DrainOptions::new(each).concurrency(self.choices.concurrency.get().into());
         let spread = self.spread(&migrator).await?;
-        let earlier = self.store().await?;
+        let listed = self.topics_on_source().await?;
+        let earlier = self.store(listed.clone()).await?;
         let Some(Spread { targets, unplaced, loads }) = spread else {
             let drain = migrator.drain_cluster(self.from, options);
-            return Ok(Started { migrator, drain, unplaced: BTreeMap::new(), earlier });
+            return Ok(Started { migrator, drain, unplaced: BTreeMap::new(), earlier, listed });
         };
         if self.context.output() == Output::Table {
             note(describe_loads(&loads).trim_end());
         }
-        Ok(Started { drain: migrator.start_each(targets, options), migrator, unplaced, earlier })
+        Ok(Started { drain: migrator.start_each(targets, options), migrator, unplaced, earlier, listed })
+    }
+
+    async fn topics_on_source(&self) -> Result<BTreeSet<String>, CommandError> {
+        let entries = self.context.admin().await?.topics().await?.into_iter();
+        let on_source =
+            entries.filter(|entry| matches!(&entry.meta, Ok(Some(it)) if it.cluster == *self.from));
+        Ok(on_source.map(|entry| entry.name).collect())
+    }
+
+    /// Fails if the flags that continue a drain ask for the history of a topic that has started without it.
+    async fn refuse_late_copy(&self, stored: DrainJob) -> Result<(), CommandError> {
+        let before = Choices::parse(&stored.options)?;
+        let admin = self.context.admin().await?;
+        let status = stored.status(&admin, self.from).await?;
+        let started = status.running.iter().chain(&status.migrated).map(String::as_str);
+        let late: Vec<_> = started.filter(|it| self.choices.copies(it) && !before.copies(it)).collect();
+        if late.is_empty() {
+            return Ok(());
+        }
+        Err(CommandError::Refused(format!(
+            "it is too late to copy the history of {}; nothing was changed. Name only the topics that have not \
+             started with --copy-history-of. Before its cutover, `zmsctl migrate abort TOPIC` undoes a start",
+            names_within(late, LINE_OF_NAMES)
+        )))
     }
 
     /// Stores the drain, and returns those of its topics that earlier commands have migrated.
-    async fn store(&self) -> Result<Vec<String>, CommandError> {
+    async fn store(&self, mut topics: BTreeSet<String>) -> Result<Vec<String>, CommandError> {
         let admin = self.context.admin().await?;
         let registry = &**admin.registry();
-        let mut topics: BTreeSet<_> = admin
-            .topics()
-            .await?
-            .into_iter()
-            .filter(|entry| matches!(&entry.meta, Ok(Some(topic)) if topic.cluster == *self.from))
-            .map(|entry| entry.name)
-            .collect();
         let mut earlier = Vec::new();
         if let Some(job) = DrainJob::read(registry, self.from).await.map_err(AdminError::from)? {
             let status = job.status(&admin, self.from).await?;
@@ -190,6 +226,8 @@ struct Started {
     /// The topics for which the pool has no room.
     unplaced: BTreeMap<TopicName, Check>,
     earlier: Vec<String>,
+    /// The topics that were on the source at the start.
+    listed: BTreeSet<String>,
 }
 
 fn describe_loads([before, after]: &[Vec<LoadRow>; 2]) -> String {

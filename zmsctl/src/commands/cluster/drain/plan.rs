@@ -52,9 +52,7 @@ impl Drain<'_> {
         }
         let mut digest = Digest::new(plans.iter().map(|plan| (&plan.topic, &plan.preflight)));
         let next = self.next_command(&digest).await?;
-        for Finding { check, .. } in digest.findings.iter_mut().filter(|it| needs_history(&it.check)) {
-            check.remedy = Some("add --copy-history-of for each".to_owned());
-        }
+        advise_copy_by_topic(&mut digest);
         let mut lines = vec![format!(
             "{} -> {}: {} of {} can migrate; nothing was changed",
             self.from,
@@ -67,11 +65,15 @@ impl Drain<'_> {
         if is_verbose() {
             lines.extend(plans.iter().map(Plan::brief));
         }
+        // The blocks have described the outage already.
+        let is_silent = blocked > 0 && left.inventory.is_some_and(|it| !it.responded) && !is_verbose();
+        let silent = || vec![format!("  unknown until {} responds", self.from)];
+        let not_migrated = if is_silent { silent() } else { left.lines };
         for (title, section) in [
             ("To decide", digest.decisions()),
             ("Groups", self.groups(&digest)),
             ("Warnings", digest.warnings()),
-            ("Not migrated", left.lines),
+            ("Not migrated", not_migrated),
         ] {
             if !section.is_empty() {
                 lines.push(format!("\n{title}:"));
@@ -163,6 +165,13 @@ impl Drain<'_> {
             }
         }
         Ok(format!("Next: {command}"))
+    }
+}
+
+/// A drain usually needs the history of few topics, and `--copy-history` excludes `--await-producers`.
+pub(super) fn advise_copy_by_topic(digest: &mut Digest) {
+    for remedy in digest.findings.iter_mut().filter_map(|finding| finding.check.remedy.as_mut()) {
+        *remedy = remedy.replace("add --copy-history", "add --copy-history-of TOPIC");
     }
 }
 

@@ -150,7 +150,8 @@ fn results(ended: &DrainProgress, preflights: &BTreeMap<TopicName, Preflight>) -
     if is_verbose() {
         return table(RESULTS, &rows);
     }
-    let digest = Digest::new(preflights);
+    let mut digest = Digest::new(preflights);
+    super::plan::advise_copy_by_topic(&mut digest);
     let mut lines = [digest.warnings(), digest.decisions()].concat();
     let is_blocked =
         |topic: &str| preflights.iter().any(|(name, it)| name.as_str() == topic && !it.can_begin());
