@@ -63,7 +63,7 @@ fn invalid_librdkafka_settings_are_refused_and_reported() {
 #[test]
 fn a_feature_missing_from_zmsctl_is_only_a_warning() {
     let operator = Operator::with_clusters();
-    operator.done(&["cluster", "set", "a", "--property", "sasl.oauthbearer.method=oidc"]);
+    operator.done(&["cluster", "set", "a", "--force", "--property", "sasl.oauthbearer.method=oidc"]);
     assert_found(&operator.json(&["doctor", "-o", "json"]), "warning", "cluster a", "cargo feature `oidc`");
 
     let file = format!("{}/{}.toml", env!("CARGO_TARGET_TMPDIR"), Shared::unique("oidc"));

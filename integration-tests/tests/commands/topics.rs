@@ -199,7 +199,7 @@ fn znodes_are_writable_only_by_their_creator_by_default() {
         arguments.extend(acl.into_iter().flat_map(|acl| ["--acl", acl]));
         known(&arguments).expect(0);
     }
-    let change = |name| ["cluster", "set", name, "--bootstrap", "127.0.0.1:10"];
+    let change = |name| ["cluster", "set", name, "--force", "--bootstrap", "127.0.0.1:10"];
     operator.done(&["cluster", "show", "guarded"]);
     let refused = operator.run(&change("guarded")).expect(5);
     assert!(refused.stderr.contains("/zms/cluster/guarded"), "{refused:?}");

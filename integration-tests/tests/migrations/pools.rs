@@ -75,7 +75,7 @@ fn a_drain_names_the_stopped_group_that_it_waits_for() {
     fixture.done("produce orders x");
     let mut drain = fixture.background("cluster drain a --to-pool main");
     let mut log = drain.stderr_lines();
-    log.await_containing("billing has unread records, and no registered consumer");
+    log.await_containing("waiting: orders: group billing has up to 1 unread message");
     fixture.done("consume billing --max 1");
     drain.wait().expect(0);
 }

@@ -259,7 +259,7 @@ fn a_drain_that_leaves_unregistered_topics_fails_unless_accepted() {
         let stray = Shared::unique("stray");
         source.create_topic(&stray, 1).unwrap();
         let _consumer = plain_member(source, &stray, &[("group.id", &stray)]);
-        let drain = [&["cluster", "drain", "a", "--to", "b"], &QUICK_ARGS[..]].concat();
+        let drain = [&["cluster", "drain", "a", "--to", "b", "--verbose"], &QUICK_ARGS[..]].concat();
         let plan = operator.done(&[&drain[..], &["--plan"]].concat());
         assert!(plan.contains(&stray) && plan.contains("zmsctl cluster import a"), "{plan}");
         assert!(operator.run(&drain).expect(32).stdout.contains(&stray));

@@ -78,7 +78,8 @@ fn a_drain_copies_more_topics_than_it_has_copiers_from_the_oldest_release() {
     let fixtures: Vec<_> = (0..6).map(fixture).collect();
     fixtures[1..].iter().for_each(Deployment::fill);
     let drain = format!("cluster drain a --to b --copy-history --copy-rate 300KiB {QUICK}");
-    let ended = fixtures[0].background(&format!("{drain} --accept-unregistered-topics")).wait().expect(0);
+    let ended =
+        fixtures[0].background(&format!("{drain} --accept-unregistered-topics --verbose")).wait().expect(0);
     assert!(ended.stderr.contains("of 1000 offsets copied"), "{ended:?}");
     fixtures[0].assert_copied(0);
     fixtures[1..].iter().for_each(|fixture| fixture.assert_copied(1000));

@@ -299,7 +299,8 @@ fn a_secured_cluster_that_the_console_adds_again_gets_no_plaintext_connection() 
     }
     assert_eq!(broker.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
 
-    fixture.done(remedy);
+    // The listener does not answer.
+    fixture.done(&format!("{remedy} --force"));
     fixture.done(&format!("cluster set a --bootstrap {}", Shared::get().a().bootstrap()));
     fixture.create(Shared::get().a(), "");
 }
