@@ -38,6 +38,8 @@ pub(super) fn validate_topic(
     admin.request_creation(timeout, Waiting::Before, |client, left| {
         let Err(error) = ffi::create_topic(client, topic, true, left) else { return Ok(()) };
         match error.code.known() {
+            // The creation would succeed too. Another coordinator may have been quicker.
+            Some(Code::TopicAlreadyExists) => Ok(()),
             Some(Code::InvalidConfig | Code::PolicyViolation) if !error.text.is_empty() => {
                 Err(failure(FailureKind::Rejected, error.text))
             }
