@@ -33,8 +33,8 @@ const LATE_WRITES: &str = "late writes to";
 /// For the report of one topic.
 pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {
     let has_moved = matches!(&view, View::Report { value, .. } if value["ending"].get("moved").is_some());
-    // Another operator may have ended the migration with `--accept-stragglers`.
-    if has_moved && last_move(context, topic).await.is_some_and(|last| last.final_to.is_empty()) {
+    // Only stored final offsets prove the count. Another operator may have used `--accept-stragglers`.
+    if has_moved && last_move(context, topic).await.is_none_or(|last| last.final_to.is_empty()) {
         super::report::mark_unchecked(&mut view);
     }
     if has_moved && let View::Report { value, text, .. } = &mut view {
