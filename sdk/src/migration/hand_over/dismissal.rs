@@ -26,7 +26,7 @@ use crate::{
 
 const CONCURRENT_TOPICS: usize = 16;
 
-/// What the brokers show of a group on the cluster where it last ran.
+/// The state of a group on the cluster where it last ran, according to the brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum Activity {

@@ -168,7 +168,7 @@ pub(crate) fn ack_status(answer: AckStatus) -> &'static str {
     }
 }
 
-/// What some migrations of a drain wait for.
+/// A blocker that one or more migrations of a drain share.
 pub(crate) struct Wait {
     /// The same for as long as the cause is, whichever topics wait.
     pub(crate) cause: String,

@@ -18,7 +18,7 @@ pub(crate) enum Outcome {
     Failed(Problem),
 }
 
-/// What tells a live group from a dead one.
+/// The member count and the lag of a group.
 #[derive(Clone, Copy)]
 pub(crate) struct Activity {
     pub(crate) members: usize,
