@@ -17,6 +17,9 @@ pub const SETTINGS: &str = "/zms/settings";
 /// The parent of the clusters whose brokers do not number partitions. Each has a child for each topic.
 #[doc(hidden)]
 pub const LAYOUTS: &str = "/zms/layout";
+/// The parent of the registrations of clients whose topic or group has no entry.
+#[doc(hidden)]
+pub const UNLISTED: &str = "/zms/unlisted";
 
 /// Returns the path of a cluster.
 pub fn cluster(name: &ClusterName) -> String {

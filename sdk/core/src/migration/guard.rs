@@ -26,6 +26,12 @@ impl Record {
             || self.has_write_fences()
             || (self.is_running() && (self.fence_plan().is_some() || self.history_copy().is_some()))
     }
+
+    /// Returns the path of the guard node, and the data that belongs there beside this record.
+    pub(super) fn guard_node(&self, topic: &TopicName) -> (String, Bytes) {
+        let data = if self.needs_guard() { Bytes::from_static(DATA) } else { Bytes::new() };
+        (format!("{}/g-{NAME}", path::migration(topic)), data)
+    }
 }
 
 impl Write {
@@ -35,10 +41,8 @@ impl Write {
     pub fn guarded(mut self, topic: &TopicName, state: &ObservedState) -> Self {
         let (Some(record), Ok(name)) = (self.stored_record(topic), GroupName::new(NAME)) else { return self };
         let node = state.parts.get(&name).unwrap_or(&NodeState::Missing);
-        let is_needed = record.needs_guard();
-        if is_needed != node.content().is_some() {
-            let path = path::migration_group(topic, &name);
-            let data = if is_needed { Bytes::from_static(DATA) } else { Bytes::new() };
+        if record.needs_guard() != node.content().is_some() {
+            let (path, data) = record.guard_node(topic);
             self.ops.push(node.put(path, data));
         }
         self

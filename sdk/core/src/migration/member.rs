@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::{
     ack::{Ack, AckPhase, Round, producers_ack},
-    attempts::CHECK_PROTO,
     coordinator::{Safeguard, without},
     group_record::{GroupRecord, GroupState},
     phase::{Mode, Phase},
     producer::end_of_round,
     record::Record,
     registration::{RegistrationData, Role},
+    restore::RESTORE_PROTO,
     view::{GroupView, Placement, member_plan},
     write::{Versioned, Write, WriteOp, Written},
 };
@@ -202,7 +202,7 @@ impl ConsumerParticipant {
     /// Returns the registration data for `session`.
     pub fn data(&self, session: u64) -> RegistrationData {
         let ack = self.acked.as_ref().filter(|(of, _)| *of == session).map(|(_, ack)| ack.clone());
-        RegistrationData { proto: CHECK_PROTO, ack, ..RegistrationData::new(Role::Member) }
+        RegistrationData { proto: RESTORE_PROTO, ack, ..RegistrationData::new(Role::Member) }
     }
 
     /// Returns the placement that the protocol prescribes. While it is held, it keeps the clusters that it had before.

@@ -68,6 +68,8 @@ mod phase;
 mod producer;
 mod record;
 pub mod registration;
+#[doc(hidden)]
+pub mod restore;
 mod rollback;
 mod view;
 mod write;

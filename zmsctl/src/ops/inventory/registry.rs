@@ -17,10 +17,7 @@ use crate::{
     ops::{
         backlog::stranded::clusters_of,
         problem::Problem,
-        registry::{
-            group_links::{self, LinkedGroup},
-            migration_nodes::has_left,
-        },
+        registry::group_links::{self, LinkedGroup},
     },
 };
 
@@ -68,7 +65,7 @@ impl Topic {
     /// Returns whether a migration has taken the topic from `cluster`, or had prepared it there.
     pub(crate) fn was_on(&self, cluster: &ClusterName) -> bool {
         self.record.from.iter().chain(&self.record.to).any(|it| it == cluster)
-            || has_left(&self.record, &self.history, cluster)
+            || self.record.has_left(&self.history, cluster)
     }
 
     /// Returns whether the registry expects a copy of ours on `cluster`.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use zms_core::{
     metadata::{MetaError, path},
-    migration::{DeletionLock, FenceKind, History, Record},
+    migration::{DeletionLock, History, Record},
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -17,7 +17,7 @@ use crate::{error::CommandError, ops::problem::Problem};
 #[derive(Debug, Clone)]
 pub(crate) struct MigrationNodes {
     pub(crate) record: Record,
-    history: History,
+    pub(crate) history: History,
     /// The record as it is stored.
     pub(crate) data: String,
     /// The record's children, by name.
@@ -56,12 +56,12 @@ impl MigrationNodes {
 
     /// Whether a migration has set a write fence on `cluster` that has not been removed since.
     pub(crate) fn is_fenced(&self, cluster: &ClusterName) -> bool {
-        is_fenced(&self.record, cluster)
+        self.record.has_fenced(cluster)
     }
 
     /// Whether a migration has taken the topic from `cluster`, with or without a fence, and none has brought it back.
     pub(crate) fn has_left(&self, cluster: &ClusterName) -> bool {
-        has_left(&self.record, &self.history, cluster)
+        self.record.has_left(&self.history, cluster)
     }
 
     /// Like [`has_left`](Self::has_left), from the start of the migration on.
@@ -107,16 +107,4 @@ impl MigrationNodes {
 /// Edits create an idle record without an id, only to have a version to check. A partition increase adds only its barrier.
 pub(crate) fn has_content(record: &Record) -> bool {
     record.is_running() || !record.id.is_empty() || !record.barriers().is_empty()
-}
-
-fn is_fenced(record: &Record, cluster: &ClusterName) -> bool {
-    record.closed.previous.contains_key(cluster)
-        || record.write_fence(cluster).is_some_and(|fence| fence.kind() != FenceKind::Unfenced)
-}
-
-/// See [`MigrationNodes::has_left`].
-pub(crate) fn has_left(record: &Record, history: &History, cluster: &ClusterName) -> bool {
-    let mut moves = history.moves.iter().filter(|it| it.from != it.to && !record.was_aborted(&it.id));
-    let last = moves.rfind(|it| it.from == *cluster || it.to == *cluster);
-    is_fenced(record, cluster) || last.is_some_and(|last| last.from == *cluster)
 }

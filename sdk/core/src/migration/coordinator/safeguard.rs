@@ -149,6 +149,14 @@ pub(crate) enum Safeguard {
     Readiness,
     /// A topic does not fail over to a standby that most of its producers cannot use.
     StandbyTrials,
+    /// A client keeps its route if a restored registry names another.
+    KeptRoute,
+    /// A client compares the versions of nodes, and not only their transaction ids.
+    ComparedVersions,
+    /// A client follows a registry that was repaired after its last route.
+    RepairTime,
+    /// A repair believes a client only if its copy accepts writes.
+    CheckedClaims,
 }
 
 /// Returns `true` if a test has disabled the rule, which never happens in this build.

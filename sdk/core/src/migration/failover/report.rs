@@ -6,7 +6,7 @@ use crate::{
         json_tree::{Value, object, parse_object},
         name::{ClusterName, TopicName},
     },
-    migration::registration::MAX_DATA,
+    migration::{registration::MAX_DATA, restore::KeptRoute},
 };
 
 const FIELD: &str = "probe";
@@ -16,6 +16,7 @@ const RETRY_TOPIC: &str = "retryTopic";
 const STANDBY: &str = "standby";
 const ENGINES: &str = "engines";
 const HEALTH: &str = "health";
+const KEPT_ROUTE: &str = "keptRoute";
 
 /// Whether a producer can reach the cluster that it sends to. Only producers of topics with a standby report it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -110,6 +111,8 @@ pub struct ClientReport {
     pub standby: Option<(ClusterName, TrialResult)>,
     /// A member's health.
     pub health: Option<MemberHealth>,
+    /// The route that the client uses instead of the registry's.
+    pub kept_route: Option<Box<KeptRoute>>,
 }
 
 impl ClientReport {
@@ -143,6 +146,9 @@ impl ClientReport {
         if let Some(health) = &self.health {
             fields.insert(HEALTH.to_owned(), health.to_value());
         }
+        if let Some(route) = &self.kept_route {
+            fields.insert(KEPT_ROUTE.to_owned(), route.to_value());
+        }
         Some(Value::Object(fields).to_string()).filter(|json| json.len() <= MAX_DATA)
     }
 
@@ -162,6 +168,7 @@ impl ClientReport {
         };
         Self {
             health: fields.get(HEALTH).and_then(MemberHealth::from_value),
+            kept_route: fields.get(KEPT_ROUTE).and_then(KeptRoute::read).map(Box::new),
             standby: fields.get(STANDBY).and_then(trial),
             probe: fields.get(FIELD).and_then(probe),
             sends: text(SENDS).and_then(Sends::parse),
@@ -246,6 +253,7 @@ mod tests {
             retry_topic: TopicName::new("retry.billing").ok(),
             engines: vec!["rocketmq".to_owned(), "other".to_owned()],
             standby: Some((ClusterName::new("b").unwrap(), TrialResult::Denied)),
+            kept_route: None,
         });
         for report in &reports {
             assert_eq!(ClientReport::parse(report.added_to(b"{}").unwrap().as_bytes()), *report);

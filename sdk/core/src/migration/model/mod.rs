@@ -22,6 +22,7 @@ mod plain_producers;
 mod producers;
 mod readiness;
 mod refusals;
+mod restore;
 mod scenario;
 mod seal;
 mod shared;
