@@ -8,8 +8,8 @@ use zms_core::{
     consumer::retry_topic,
     metadata::name::{GroupName, TopicName, shell_quoted},
     migration::{
-        CHECK_PROTO,
         registration::{RegistrationData, Role},
+        restore::RESTORE_PROTO,
     },
 };
 
@@ -104,7 +104,7 @@ impl Zms {
             direct.declare_group(&group, &topics).await.map_err(|_| ResolveError::Closed)?;
         }
         let registration =
-            RegistrationData { proto: CHECK_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
+            RegistrationData { proto: RESTORE_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration.clone()).await?;
         let all = lease.topics();
         check_agreement(&group, named, &all)?;

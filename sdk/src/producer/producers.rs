@@ -13,8 +13,8 @@ use tokio::{
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::{
-        CHECK_PROTO,
         registration::{RegistrationData, Role},
+        restore::RESTORE_PROTO,
     },
     routing::route::TopicRoute,
     stats::histogram::HistogramSnapshot,
@@ -282,7 +282,7 @@ impl TopicSink for Producers {
     fn registration(&self) -> RegistrationData {
         let timeout = self.shared.config.delivery_timeout();
         RegistrationData {
-            proto: CHECK_PROTO,
+            proto: RESTORE_PROTO,
             delivery_timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             ..RegistrationData::new(Role::Producer)
         }

@@ -218,6 +218,17 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         Box::pin(async { Ok(None) })
     }
 
+    /// Returns the last change that created or deleted one of a node's children, or else the node itself; by
+    /// default `None`, for a store that cannot tell.
+    #[doc(hidden)]
+    fn children_changed<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        let _ = path;
+        Box::pin(async { Ok(None) })
+    }
+
     /// Returns whether a node has ever had a child; by default `false`, for a store that cannot tell.
     #[doc(hidden)]
     fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {

@@ -2,30 +2,30 @@
 
 use std::sync::Arc;
 
-use zms_core::metadata::{ChangeId, Format, path::MIGRATIONS};
+use zms_core::{
+    metadata::{Format, path::MIGRATIONS},
+    migration::restore::NodeVersion,
+};
 
 use super::{
     fault::{Rejection, RouteFault},
     peers::group_entry,
-    route::{Resolution, Route},
+    route::Resolution,
+    snapshot::Nodes,
 };
-use crate::registry::port::Node;
+use crate::{registry::port::Node, settings::is_cluster};
 
 /// The adopted route of one entry, and the versions of the nodes that it was built from.
 #[derive(Debug, Default)]
 pub(super) struct Adoption {
-    route: Option<Route>,
+    resolution: Option<Resolution>,
     /// The latest adopted version of each path. Clusters that are no longer used stay in the list, so that a switch
     /// back cannot adopt an older description.
     adopted: Vec<(Arc<str>, NodeVersion)>,
     rejection: Option<Rejection>,
     pub(super) group_format: Option<Format>,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct NodeVersion {
-    changed: ChangeId,
-    version: i32,
+    /// The registry has been older than the route. Later writes may hide that, so the client remembers it.
+    pub(super) has_seen_restore: bool,
 }
 
 /// The result of comparing a resolution with the adopted route.
@@ -40,28 +40,56 @@ pub(super) enum Comparison {
 }
 
 impl Adoption {
-    /// Compares node by node, so that a newer cluster node cannot hide an older topic node.
+    /// Returns the state of a client that uses `resolution`.
+    pub(super) fn of(resolution: Resolution) -> Self {
+        let mut adoption = Self::default();
+        adoption.adopted(resolution);
+        adoption
+    }
+
+    pub(super) fn resolution(&self) -> Option<&Resolution> {
+        self.resolution.as_ref()
+    }
+
     pub(super) fn compare(&self, resolution: &Resolution) -> Comparison {
-        let is_migrating = self.route.as_ref().and_then(Route::moving).is_some();
-        for (path, node) in &resolution.nodes {
-            let Some(adopted) = self.version_of(path) else { continue };
-            let changed = node.as_ref().map(|node| node.changed);
-            // Migration nodes are never deleted, so a missing one indicates a stale read.
-            let vanished = is_migrating && path.starts_with(MIGRATIONS);
-            if changed.map_or(vanished, |changed| changed < adopted.changed) {
-                let fault = RouteFault::Older { path: path.to_string() };
-                return Comparison::Older(Rejection { fault, changed });
-            }
+        if let Some(rejection) = self.older_node(&resolution.nodes) {
+            return Comparison::Older(rejection);
         }
-        let same = self.route.as_ref().is_some_and(|route| route.is_equivalent(&resolution.route));
+        let same = self.resolution().is_some_and(|known| known.route.is_equivalent(&resolution.route));
         if same { Comparison::Same } else { Comparison::New }
     }
 
-    /// Returns whether the node at `path` was deleted and created again: it changed, but its version did not increase.
-    pub(super) fn was_recreated(&self, resolution: &Resolution, path: &str) -> bool {
-        let now = resolution.nodes.get(path).and_then(Option::as_ref);
+    /// Compares node by node, so that a newer cluster node cannot hide an older topic node.
+    fn older_node(&self, nodes: &Nodes) -> Option<Rejection> {
+        let is_migrating = self.resolution().is_some_and(|known| known.route.moving().is_some());
+        nodes.iter().find_map(|(path, node)| {
+            let (adopted, changed) = (self.version_of(path)?, node.as_ref().map(|node| node.changed));
+            // Migration nodes are never deleted, so a missing one indicates a stale read.
+            let vanished = is_migrating && path.starts_with(MIGRATIONS);
+            let is_older = changed.map_or(vanished, |changed| changed < adopted.changed);
+            is_older.then(|| Rejection { fault: RouteFault::Older { path: path.to_string() }, changed })
+        })
+    }
+
+    /// Returns whether `nodes` come from a server that lags. A restore would have broken the connection.
+    pub(super) fn is_lagging_read(&self, nodes: &Nodes, connection: u64) -> bool {
+        let is_same_connection =
+            self.resolution().is_some_and(|it| it.provenance.connection == Some(connection));
+        is_same_connection && !self.has_seen_restore && self.older_node(nodes).is_some()
+    }
+
+    /// Returns whether the node at `path` was deleted and created again: it changed, but its version did not
+    /// increase.
+    pub(super) fn was_recreated(&self, nodes: &Nodes, path: &str) -> bool {
+        let now = nodes.get(path).and_then(Option::as_ref);
         let (Some(now), Some(adopted)) = (now, self.version_of(path)) else { return false };
         now.changed != adopted.changed && now.version <= adopted.version
+    }
+
+    /// Lets a restored registry's nodes pass, however old they are.
+    pub(super) fn forget_versions(&mut self) {
+        self.adopted.clear();
+        self.has_seen_restore = true;
     }
 
     /// Resets the version of a recreated node, so that the next read is accepted.
@@ -72,31 +100,38 @@ impl Adoption {
     }
 
     /// Records that the client now uses `resolution`.
-    pub(super) fn adopted(&mut self, resolution: &Resolution) {
+    pub(super) fn adopted(&mut self, mut resolution: Resolution) {
         for (path, node) in &resolution.nodes {
-            let Some(Node { changed, version, .. }) = node else { continue };
-            let node_version = NodeVersion { changed: *changed, version: *version };
-            match self.adopted.iter_mut().find(|(known, _)| known == path) {
-                Some((_, adopted)) => *adopted = node_version,
-                None => self.adopted.push((Arc::clone(path), node_version)),
+            let known = self.adopted.iter().position(|(known, _)| known == path);
+            match (known, node.as_ref().map(version_of)) {
+                (Some(index), Some(version)) => self.adopted[index].1 = version,
+                (None, Some(version)) => self.adopted.push((Arc::clone(path), version)),
+                (_, None) => {}
             }
         }
-        self.route = Some(resolution.route.clone());
         self.rejection = None;
+        self.has_seen_restore = false;
         self.group_format = group_entry(&resolution.nodes).map(|entry| entry.format());
+        // Thousands of entries would each keep a copy of their cluster's node.
+        resolution.nodes.retain(|path, node| node.is_some() && !is_cluster(path));
+        self.resolution = Some(resolution);
     }
 
-    fn version_of(&self, path: &str) -> Option<NodeVersion> {
+    pub(super) fn version_of(&self, path: &str) -> Option<NodeVersion> {
         self.adopted.iter().find(|(known, _)| **known == *path).map(|(_, node_version)| *node_version)
     }
 
     /// Returns whether no route has been adopted yet.
     pub(super) fn is_empty(&self) -> bool {
-        self.route.is_none()
+        self.resolution.is_none()
     }
 
     /// Records a rejection. Returns `true` if it differs from the previous one and should be logged.
     pub(super) fn record_rejection(&mut self, rejection: &Rejection) -> bool {
         self.rejection.replace(rejection.clone()).as_ref() != Some(rejection)
     }
+}
+
+pub(super) fn version_of(node: &Node) -> NodeVersion {
+    NodeVersion { changed: node.changed, version: node.version }
 }

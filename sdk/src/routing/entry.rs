@@ -170,7 +170,7 @@ impl Entry {
     }
 
     /// Publishes the route that the client now uses.
-    pub(super) fn set_route(&self, Resolution { route, nodes }: &Resolution) {
+    pub(super) fn set_route(&self, Resolution { route, nodes, .. }: &Resolution) {
         let group = group_entry(nodes);
         let topics = group.as_ref().map(GroupMeta::topic_names).unwrap_or_default();
         let links =
@@ -188,6 +188,11 @@ impl Entry {
             status.route = Some(route.clone());
             status.fault = None;
         });
+    }
+
+    /// Returns whether the client keeps its route against a registry that has gone back in time.
+    pub(super) fn keeps_route(&self) -> bool {
+        matches!(self.status.borrow().fault, Some(RouteFault::Restored { .. }))
     }
 
     pub(super) fn has_standby(&self) -> bool {

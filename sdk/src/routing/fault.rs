@@ -21,12 +21,15 @@ pub(super) enum RouteFault {
     /// There is no engine for the cluster.
     #[error("its cluster {cluster} is of type {kind}, which is not supported")]
     Unsupported { cluster: String, kind: String },
-    /// A node is older than the adopted one, because a server lags or the registry was restored from a backup.
-    #[error(
-        "the registry returned a version of {path} older than the one in use; if it was restored from a backup, \
-         restart this process"
-    )]
+    /// A node is older than the adopted one, because a server lags.
+    #[error("the registry returned a version of {path} older than the one in use")]
     Older { path: String },
+    /// The registry has gone back in time, and its route is not the client's.
+    #[error(
+        "the registry is older than the route to cluster {cluster}, as after a restore: {disagreement}; run \
+         `zmsctl doctor --repair`"
+    )]
+    Restored { cluster: String, disagreement: String },
     /// The group no longer has the topic that this part of a subscription consumes.
     #[error("{reason}")]
     TopicRemoved { path: String, reason: String },
@@ -43,7 +46,10 @@ pub(super) struct Rejection {
 impl RouteFault {
     /// Returns whether waiting may help. A missing node, for example, may be about to be created.
     pub(super) fn is_transient(&self) -> bool {
-        matches!(self, Self::Missing | Self::UnknownCluster { .. } | Self::Older { .. })
+        matches!(
+            self,
+            Self::Missing | Self::UnknownCluster { .. } | Self::Older { .. } | Self::Restored { .. }
+        )
     }
 
     /// Converts the fault into the error for a caller that has waited for `waited`.
@@ -56,7 +62,9 @@ impl RouteFault {
                 ResolveError::Unreadable { path, reason }
             }
             Self::Unsupported { cluster, kind } => ResolveError::UnsupportedBroker { entry, cluster, kind },
-            Self::Older { .. } => ResolveError::RegistryUnavailable { entry, reason: self.to_string() },
+            Self::Older { .. } | Self::Restored { .. } => {
+                ResolveError::RegistryUnavailable { entry, reason: self.to_string() }
+            }
         }
     }
 }

@@ -7,13 +7,15 @@ use tokio::time::Instant;
 use zms_core::routing::route::Source;
 
 use super::{
-    adoption::Comparison,
+    adoption::Adoption,
     entry::{AdoptionGuard, Entry},
     error::ResolveError,
+    provenance::Provenance,
     read::{self, NodeSource, ReadContext, ReadOutcome, ReadResult},
     route::Resolution,
     router::Router,
     snapshot::Saved,
+    target::RouteTarget,
 };
 use crate::{
     registry::port::{BoxFuture, Node},
@@ -91,24 +93,53 @@ impl Router {
     /// Adopts the route in the snapshot, unless the registry has provided one in the meantime.
     async fn adopt_offline(self: Arc<Self>, adopting: AdoptionGuard<Arc<Entry>>) {
         let entry = &adopting.0;
-        if let Some(resolution) = self.saved(entry).await {
-            let mut adoption = entry.adoption.lock().await;
-            let is_first = adoption.compare(&resolution) == Comparison::New && adoption.is_empty();
-            if is_first && !entry.is_retired() && self.push(entry, &resolution.route).await {
-                adoption.adopted(&resolution);
-                entry.set_route(&resolution);
-            }
+        if let Some(resolution) = self.saved(&entry.target).await {
+            self.adopt_saved(entry, &mut *entry.adoption.lock().await, &resolution).await;
         }
     }
 
-    async fn saved(&self, entry: &Entry) -> Option<Resolution> {
+    /// Adopts a route from the snapshot as the entry's first, and returns whether it did.
+    pub(super) async fn adopt_saved(
+        &self,
+        entry: &Entry,
+        adoption: &mut Adoption,
+        saved: &Resolution,
+    ) -> bool {
+        if !adoption.is_empty() || entry.is_retired() {
+            return false;
+        }
+        self.snapshot.log_use();
+        let is_pushed = self.push(entry, &saved.route).await;
+        if is_pushed {
+            adoption.adopted(saved.clone());
+            entry.set_route(saved);
+        }
+        is_pushed
+    }
+
+    /// Returns the route in the snapshot.
+    pub(super) async fn saved(&self, target: &RouteTarget) -> Option<Resolution> {
         let saved = self.snapshot.saved().await;
+        let entry = saved.node(&target.path())?;
         let origin = Source::Snapshot { written_at_ms: self.snapshot.written_at_ms().unwrap_or_default() };
         let context = ReadContext { router: self, source: &saved, origin, session: None };
-        let ReadResult { outcome, nodes } = read::read(&entry.target, None, context).await.ok()?;
+        let ReadResult { outcome, nodes } = Box::pin(read::read(target, None, context)).await.ok()?;
         let ReadOutcome::Route(route) = outcome else { return None };
-        saved.log_use();
-        Some(Resolution { route, nodes })
+        let stored =
+            saved.node(&Provenance::key(target, &route)).and_then(|it| Provenance::from_node(&it, &entry));
+        let provenance = stored.unwrap_or_else(|| Provenance {
+            last_event_ms: route.record().last_event_ms(),
+            ..Provenance::default()
+        });
+        Some(Resolution { route, nodes, provenance })
+    }
+
+    /// Stores a route in the snapshot.
+    pub(super) fn save(&self, target: &RouteTarget, Resolution { route, nodes, provenance }: &Resolution) {
+        let entry = nodes.get(target.path().as_str()).and_then(Option::as_ref);
+        let mut nodes = nodes.clone();
+        nodes.insert(Provenance::key(target, route).into(), entry.map(|entry| provenance.to_node(entry)));
+        self.snapshot.put(&nodes);
     }
 }
 

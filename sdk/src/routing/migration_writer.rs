@@ -88,7 +88,12 @@ impl MigrationWriter for EntryWriter {
     }
 
     fn report(&self, report: ClientReport) {
-        self.change_report(|known| ClientReport { standby: known.standby, health: known.health, ..report });
+        self.change_report(|known| ClientReport {
+            standby: known.standby,
+            health: known.health,
+            kept_route: known.kept_route,
+            ..report
+        });
     }
 
     fn report_health(&self, health: MemberHealth) {
@@ -105,6 +110,10 @@ impl MigrationWriter for EntryWriter {
     fn commit(&self, write: Write) -> BoxFuture<'_, Written> {
         Box::pin(async move {
             let Some((router, entry)) = self.upgrade() else { return Written::Unknown };
+            // The write checks versions that the restored nodes may reach again with other contents.
+            if entry.keeps_route() {
+                return Written::Refused;
+            }
             tracing::debug!(entry = %entry.target, write = %write.purpose, "writing a migration step");
             let permit = router.calls.acquire().await;
             let result = commit(&*router.registry, write).await;
@@ -139,7 +148,7 @@ pub(super) fn spawn_update(router: Arc<Router>, entry: Arc<Entry>) {
 }
 
 /// Writes the latest acknowledgement and report, so the order in which concurrent tasks run does not matter.
-async fn update_registration(router: &Router, entry: &Entry) -> Result<(), RegistryError> {
+pub(super) async fn update_registration(router: &Router, entry: &Entry) -> Result<(), RegistryError> {
     let mut registration = entry.registration.lock().await;
     let ack = entry.pending_ack.lock().take();
     let has_ack = ack.is_some_and(|(session, json)| registration.set_ack(session, json));

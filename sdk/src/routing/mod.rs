@@ -2,8 +2,9 @@
 //!
 //! The `Router` has one entry per lease. A watch event marks the affected entries dirty. Each dirty entry runs a
 //! reconciler task (`reconcile`), which registers the client (`registration`), reads the entry's nodes (`read`), checks
-//! that they are not stale (`adoption`) and pushes the new route to the producer or subscription (`target`). Adopted
-//! nodes are saved to disk (`snapshot`), so that a process can start while the registry is down.
+//! that they are not stale (`adoption`) or from a backup (`restore`), and pushes the new route to the producer
+//! or subscription (`target`). Adopted nodes are saved to disk (`snapshot`), so that a process can start while
+//! the registry is down.
 
 mod address;
 mod adoption;
@@ -22,9 +23,11 @@ mod peers;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod probe;
+mod provenance;
 mod read;
 mod reconcile;
 mod registration;
+mod restore;
 mod route;
 mod router;
 mod secrets;

@@ -15,6 +15,7 @@ use super::{
     fault::{Rejection, RouteFault},
     read::{self, NodeSource, ReadContext, ReadOutcome, ReadResult},
     registration::RegistrationStatus,
+    restore::Verdict,
     route::{Resolution, Route},
     router::Router,
     sink::TopicSink,
@@ -69,7 +70,7 @@ impl Router {
         let reader = LiveNodes { router: self, entry: Some(entry), watches: true };
         let context = reader.context(session.epoch);
         let mut is_repeated = false;
-        let ReadResult { outcome, nodes } = loop {
+        let result = loop {
             let result = read::read(&entry.target, bound_topic(entry), context).await?;
             // A forced migration waits for no client, so it may have cut over between the reads of its record and
             // of the entry. A producer would then send new messages to the target before it resends older ones.
@@ -78,21 +79,41 @@ impl Router {
             }
             is_repeated = true;
         };
-        self.update_watches(entry, |watches| watches.retain(entry.id, |path| nodes.contains_key(path)));
+        self.update_watches(entry, |watches| {
+            watches.retain(entry.id, |path| result.nodes.contains_key(path));
+        });
         // If the session expired during the read, the client was unregistered for part of it, and a migration may have
         // advanced without waiting for this client.
         if self.session.borrow().epoch != session.epoch {
             return Ok(Round::Again);
         }
         entry.update(|status| status.last_error = None);
-        match outcome {
-            ReadOutcome::Changing => Ok(Round::Again),
-            ReadOutcome::Refused(rejection) => {
-                self.reject(entry, rejection).await;
+        let lacks_registration = matches!(registered, RegistrationStatus::NoParent);
+        match result.outcome {
+            ReadOutcome::Changing => return Ok(Round::Again),
+            ReadOutcome::Route(_) if lacks_registration => return Ok(Round::Again),
+            ReadOutcome::Refused(Rejection { fault: RouteFault::Missing, .. }) => {
+                entry.registration.lock().await.parent_was_deleted();
+            }
+            _ => {}
+        }
+        // Boxed, so that the rounds that wait for a permit stay small.
+        let verdict = Box::pin(self.check_for_restore(entry, &result, session.connection)).await?;
+        let ReadResult { outcome, nodes } = result;
+        match (verdict, outcome) {
+            (Verdict::Keep, _) => Ok(Round::Settled),
+            (Verdict::RegisterAgain, _) | (_, ReadOutcome::Changing) => Ok(Round::Again),
+            (Verdict::Follow(_), ReadOutcome::Refused(rejection)) => {
+                self.record_rejection(entry, &mut *entry.adoption.lock().await, rejection);
                 Ok(Round::Settled)
             }
-            ReadOutcome::Route(_) if matches!(registered, RegistrationStatus::NoParent) => Ok(Round::Again),
-            ReadOutcome::Route(route) => Ok(self.adopt(entry, &Resolution { route, nodes }).await),
+            (Verdict::Follow(provenance), ReadOutcome::Route(route)) => {
+                let round = self.adopt(entry, Resolution { route, nodes, provenance }).await;
+                if entry.status().borrow().fault.is_none() {
+                    Box::pin(self.withdraw_kept_route(entry)).await?;
+                }
+                Ok(round)
+            }
         }
     }
 
@@ -103,12 +124,15 @@ impl Router {
             return false;
         }
         let reader = LiveNodes { router: self, entry: None, watches: false };
-        let context = reader.context(session.epoch);
-        match read::read(&RouteTarget::topic(topic.clone(), sink), None, context).await {
-            Ok(ReadResult { outcome: ReadOutcome::Route(_), nodes, .. }) => {
-                self.snapshot.put(&nodes);
+        let target = RouteTarget::topic(topic.clone(), sink);
+        let Ok(result) = read::read(&target, None, reader.context(session.epoch)).await else { return false };
+        match (self.check_against_snapshot(&target, &result, session.connection).await, result) {
+            (Ok(Some(provenance)), ReadResult { outcome: ReadOutcome::Route(route), nodes }) => {
+                self.save(&target, &Resolution { route, nodes, provenance });
                 true
             }
+            // A producer will decide between the snapshot's route and that of the restored registry.
+            (Ok(None), _) => true,
             _ => false,
         }
     }
@@ -137,19 +161,19 @@ impl Router {
     }
 
     /// Applies a route read from the registry. All live route changes go through here.
-    async fn adopt(&self, entry: &Entry, resolution: &Resolution) -> Round {
+    async fn adopt(&self, entry: &Entry, resolution: Resolution) -> Round {
         let mut adoption = entry.adoption.lock().await;
         if entry.is_retired() {
             return Round::Settled;
         }
-        let comparison = adoption.compare(resolution);
+        let comparison = adoption.compare(&resolution);
         if let Comparison::Older(rejection) = comparison {
             self.counters.lock().stale_reads += 1;
             self.record_rejection(entry, &mut adoption, rejection);
             return Round::Settled;
         }
         // Deleting the node also deleted the registration below it.
-        if adoption.was_recreated(resolution, &entry.target.path()) {
+        if adoption.was_recreated(&resolution.nodes, &entry.target.path()) {
             entry.registration.lock().await.parent_was_deleted();
             adoption.forget_version(&entry.target.path());
             return Round::Again;
@@ -157,10 +181,10 @@ impl Router {
         if comparison == Comparison::New && !self.push(entry, &resolution.route).await {
             return Round::Settled;
         }
+        self.save(&entry.target, &resolution);
+        entry.set_route(&resolution);
         adoption.adopted(resolution);
-        entry.set_route(resolution);
         entry.confirm();
-        self.snapshot.put(&resolution.nodes);
         Round::Settled
     }
 
@@ -182,16 +206,8 @@ impl Router {
         true
     }
 
-    async fn reject(&self, entry: &Entry, rejection: Rejection) {
-        if rejection.fault == RouteFault::Missing {
-            entry.registration.lock().await.parent_was_deleted();
-        }
-        let mut adoption = entry.adoption.lock().await;
-        self.record_rejection(entry, &mut adoption, rejection);
-    }
-
     /// Publishes a rejection. Counts and logs it once per registry state, however often that state is read.
-    fn record_rejection(&self, entry: &Entry, adoption: &mut Adoption, rejection: Rejection) {
+    pub(super) fn record_rejection(&self, entry: &Entry, adoption: &mut Adoption, rejection: Rejection) {
         let is_new = adoption.record_rejection(&rejection);
         match rejection.fault {
             RouteFault::Unreadable { .. } | RouteFault::Unsupported { .. } if is_new => {

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use zms_core::{
-    metadata::BrokerKind,
-    metadata::name::TopicName,
+    metadata::{BrokerKind, name::TopicName, path},
     migration::{
         failover::ClientReport,
         registration::{RegistrationData, RegistrationName, StartedAt},
@@ -11,7 +10,7 @@ use zms_core::{
     stats::statistics::is_internal,
 };
 
-use super::{config::RoutingConfig, snapshot::now_ms, target::RouteTarget};
+use super::{config::RoutingConfig, snapshot::now_ms, target::RouteTarget, watch_index::EntryId};
 use crate::registry::port::{Registry, RegistryError};
 
 /// The registration of one entry, created once per session. Its lock is held across registry calls, so that registering
@@ -24,6 +23,8 @@ pub(super) struct Registration {
     created_in: Option<u64>,
     /// Whether a create request was sent. The node may then exist even if the request failed.
     may_exist: bool,
+    /// The node that stands in for this one while its parent is missing, if it may exist.
+    unlisted: Option<String>,
     left: bool,
     warned: bool,
 }
@@ -82,7 +83,7 @@ impl Registration {
             report: None,
             written: None,
         });
-        Self { node, created_in: None, may_exist: false, left: false, warned: false }
+        Self { node, created_in: None, may_exist: false, unlisted: None, left: false, warned: false }
     }
 
     /// Ensures that the node exists in session `epoch` and holds the current acknowledgement.
@@ -107,12 +108,55 @@ impl Registration {
             self.may_exist = true;
             match registry.register(&node.path, node.initial.clone()).await {
                 Ok(created_in) => self.created_in = Some(created_in),
-                Err(RegistryError::Missing { .. }) => return Ok(RegistrationStatus::NoParent),
+                Err(RegistryError::Missing { .. }) => {
+                    self.created_in = None;
+                    return Ok(RegistrationStatus::NoParent);
+                }
                 Err(error) => return self.check_write(Err(error)),
             }
         }
-        let renewed = self.renew(registry).await;
+        let renewed = async {
+            self.renew(registry).await?;
+            self.remove_unlisted(registry).await
+        };
+        let renewed = renewed.await;
         self.check_write(renewed)
+    }
+
+    /// Returns whether the client should have a node, and has none.
+    pub(super) fn lacks_parent(&self) -> bool {
+        self.node.is_some() && !self.left && self.created_in.is_none()
+    }
+
+    /// Publishes the report below [`path::UNLISTED`], until the client can register under its own entry.
+    pub(super) async fn register_unlisted(
+        &mut self,
+        registry: &dyn Registry,
+        id: EntryId,
+    ) -> Result<(), RegistryError> {
+        let Some(EphemeralNode { path, initial, report: Some(report), .. }) = &self.node else {
+            return Ok(());
+        };
+        let (Some((_, name)), Some(data)) = (path.rsplit_once('/'), report.added_to(initial)) else {
+            return Ok(());
+        };
+        if registry.read(path::UNLISTED).await?.is_none() {
+            match registry.create_like(path::UNLISTED, path::CLUSTERS).await {
+                Ok(()) | Err(RegistryError::Exists { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        // The entries of one process now share a parent, and their random numbers may be equal.
+        let path = self.unlisted.insert(format!("{}/{name}||{}", path::UNLISTED, id.0));
+        registry.register(path, data.into()).await.map(drop)
+    }
+
+    async fn remove_unlisted(&mut self, registry: &dyn Registry) -> Result<(), RegistryError> {
+        if let Some(path) = &self.unlisted {
+            registry.unregister(path).await?;
+            self.unlisted = None;
+        }
+        Ok(())
     }
 
     fn check_write(
@@ -211,7 +255,7 @@ impl Registration {
             registry.unregister(&node.path).await?;
             self.may_exist = false;
         }
-        Ok(())
+        self.remove_unlisted(registry).await
     }
 
     /// Returns the last session in which the node was known to exist.

@@ -1,23 +1,24 @@
 //! A common view of topic and group routes, for the reconciler.
 
-use std::sync::Arc;
+use std::{borrow::Cow, sync::Arc};
 
 use zms_core::{
     metadata::{
         ChangeId, ClusterSpec,
         name::{ClusterName, TopicName},
     },
-    migration::Phase,
+    migration::{Phase, Record},
     routing::route::{GroupRoute, Source, TopicRoute},
 };
 
-use super::snapshot::Nodes;
+use super::{provenance::Provenance, snapshot::Nodes};
 
 /// A route and the nodes that it was built from.
 #[derive(Debug, Clone)]
 pub(super) struct Resolution {
     pub(super) route: Route,
     pub(super) nodes: Nodes,
+    pub(super) provenance: Provenance,
 }
 
 #[derive(Debug, Clone)]
@@ -31,14 +32,26 @@ impl Route {
         &self.spec().name
     }
 
+    pub(super) fn topic(&self) -> &TopicName {
+        match self {
+            Self::Topic(route) => &route.topic,
+            Self::Group(route) => &route.topic,
+        }
+    }
+
+    /// Returns the topic's migration record, which is empty if it has none.
+    pub(super) fn record(&self) -> Cow<'_, Record> {
+        let moving = match self {
+            Self::Topic(route) => &route.moving,
+            Self::Group(route) => &route.moving,
+        };
+        moving.as_ref().map(|it| Cow::Borrowed(&it.record.value)).unwrap_or_default()
+    }
+
     /// Returns the topic and phase of the running migration, if any.
     pub(super) fn moving(&self) -> Option<(TopicName, Phase)> {
-        let (topic, moving) = match self {
-            Self::Topic(route) => (&route.topic, &route.moving),
-            Self::Group(route) => (&route.topic, &route.moving),
-        };
-        let record = &moving.as_ref()?.record.value;
-        record.is_running().then(|| (topic.clone(), record.phase.clone()))
+        let record = self.record();
+        record.is_running().then(|| (self.topic().clone(), record.phase.clone()))
     }
 
     pub(super) fn changed(&self) -> ChangeId {
@@ -72,7 +85,7 @@ impl Route {
         }
     }
 
-    fn spec(&self) -> &ClusterSpec {
+    pub(super) fn spec(&self) -> &ClusterSpec {
         match self {
             Self::Topic(route) => &route.cluster,
             Self::Group(route) => &route.cluster,

@@ -31,6 +31,7 @@ use super::{
     interner::Interner,
     lease::{GroupLease, Lease, TopicLease, unregister},
     migration_writer::EntryWriter,
+    provenance::KnownIdentity,
     registration::Registration,
     route::Route,
     secrets::Secrets,
@@ -63,6 +64,8 @@ pub(crate) struct Router {
     pub(super) secrets: Secrets,
     pub(super) security: SecurityGuard,
     pub(super) clusters: Interner<ClusterSpec>,
+    /// Held across the read of the identity, so that the entries share it.
+    pub(super) identity: tokio::sync::Mutex<KnownIdentity>,
     /// Set once a client tries its topic's standby.
     pub(super) trials: OnceLock<Arc<TrialSignal>>,
     /// No registry or client code is called under this lock.
@@ -99,6 +102,7 @@ impl Router {
             secrets: Secrets::new(config.secrets.clone()),
             security: SecurityGuard::default(),
             clusters: Interner::default(),
+            identity: tokio::sync::Mutex::default(),
             trials: OnceLock::new(),
             table: Mutex::default(),
             down_since: Mutex::new((at_start.state != SessionState::Connected).then_some(unreachable_since)),

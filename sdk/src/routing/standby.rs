@@ -23,9 +23,7 @@ use zms_core::{
     migration::failover::TrialResult,
 };
 
-use super::{
-    entry::Entry, migration_writer::spawn_update, route::Route, router::Router, watch_index::EntryId,
-};
+use super::{entry::Entry, migration_writer::spawn_update, router::Router, watch_index::EntryId};
 use crate::{
     engine::{
         Engine, FailureKind,
@@ -140,10 +138,8 @@ async fn read_standbys(
 ) -> BTreeMap<EntryId, Schedule> {
     let mut reads = Vec::new();
     for entry in router.entries().into_iter().filter(|entry| entry.standby_client.get().is_some()) {
-        let topic = match &entry.status().borrow().route {
-            Some(Route::Topic(route)) => route.topic.clone(),
-            Some(Route::Group(route)) => route.topic.clone(),
-            None => continue,
+        let Some(topic) = entry.status().borrow().route.as_ref().map(|it| it.topic().clone()) else {
+            continue;
         };
         let schedule = known.remove(&entry.id).filter(|schedule| schedule.topic == topic);
         let mut schedule = schedule.unwrap_or_else(|| Schedule {

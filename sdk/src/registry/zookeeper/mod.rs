@@ -235,7 +235,22 @@ impl Registry for ZooKeeper {
     }
 
     fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>> {
-        Box::pin(async move { self.with_timeout(self.sender()?.created_at_ms(path)).await })
+        Box::pin(async move {
+            if self.is_cached {
+                return Ok(self
+                    .read_cached(Part::Data, path)
+                    .await?
+                    .and_then(|it| it.stat.ctime.try_into().ok()));
+            }
+            self.with_timeout(self.sender()?.created_at_ms(path)).await
+        })
+    }
+
+    fn children_changed<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        Box::pin(async move { self.with_timeout(self.sender()?.children_changed(path)).await })
     }
 
     fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {

@@ -101,22 +101,25 @@ impl RequestSender {
         acl::restrict_like(&self.client, path, model, &self.acl).await
     }
 
-    pub(super) async fn created(&self, path: &str) -> Result<Option<ChangeId>, RegistryError> {
+    async fn stat(&self, path: &str) -> Result<Option<Stat>, RegistryError> {
         check_path(path)?;
-        let stat = self.client.check_stat(path).await.map_err(|error| translate(path, error))?;
-        Ok(stat.map(|stat| ChangeId(stat.czxid)))
+        self.client.check_stat(path).await.map_err(|error| translate(path, error))
+    }
+
+    pub(super) async fn created(&self, path: &str) -> Result<Option<ChangeId>, RegistryError> {
+        Ok(self.stat(path).await?.map(|stat| ChangeId(stat.czxid)))
     }
 
     pub(super) async fn created_at_ms(&self, path: &str) -> Result<Option<u64>, RegistryError> {
-        check_path(path)?;
-        let stat = self.client.check_stat(path).await.map_err(|error| translate(path, error))?;
-        Ok(stat.and_then(|stat| stat.ctime.try_into().ok()))
+        Ok(self.stat(path).await?.and_then(|stat| stat.ctime.try_into().ok()))
+    }
+
+    pub(super) async fn children_changed(&self, path: &str) -> Result<Option<ChangeId>, RegistryError> {
+        Ok(self.stat(path).await?.map(|stat| ChangeId(stat.pzxid)))
     }
 
     pub(super) async fn has_had_children(&self, path: &str) -> Result<bool, RegistryError> {
-        check_path(path)?;
-        let stat = self.client.check_stat(path).await.map_err(|error| translate(path, error))?;
-        Ok(stat.is_some_and(|stat| stat.cversion != 0))
+        Ok(self.stat(path).await?.is_some_and(|stat| stat.cversion != 0))
     }
 
     pub(super) async fn set(&self, path: &str, data: &[u8], version: i32) -> Result<i32, RegistryError> {

@@ -21,7 +21,7 @@ use tokio::sync::{Notify, OnceCell, watch};
 
 pub(crate) use self::path::{default_path, path_in};
 use self::{file::Contents, path::fingerprint};
-use crate::{registry::port::Node, settings::is_cluster};
+use crate::registry::port::Node;
 
 /// Nodes by path. `None` means that the node is known not to exist.
 pub(super) type Nodes = BTreeMap<Arc<str>, Option<Node>>;
@@ -34,8 +34,6 @@ pub(super) struct Snapshot {
     state: Mutex<State>,
     /// The file's contents, loaded on first use.
     loaded: OnceCell<Contents>,
-    /// The file's cluster entries, loaded on first use.
-    clusters: OnceCell<BTreeMap<String, Node>>,
     /// Serializes writes. Taken on blocking threads only.
     writing: Mutex<()>,
     dirty: Notify,
@@ -52,6 +50,7 @@ struct State {
     /// versions of the others.
     unwritten: Nodes,
     warned: bool,
+    prefers_adopted: bool,
 }
 
 impl Snapshot {
@@ -84,9 +83,21 @@ impl Snapshot {
 
     /// Returns the cluster entry at `path` as an earlier process used it.
     pub(super) async fn cluster(&self, path: &str) -> Option<Node> {
-        let load =
-            || async { self.load().await.nodes.into_iter().filter(|(path, _)| is_cluster(path)).collect() };
-        self.clusters.get_or_init(load).await.get(path).cloned()
+        self.saved().await.contents.nodes.get(path).cloned()
+    }
+
+    /// Records that this process follows a restored registry, whose nodes may look older than the file's.
+    pub(super) fn prefer_adopted_nodes(&self) {
+        self.state.lock().prefers_adopted = true;
+    }
+
+    /// Logs once that the snapshot is in use.
+    pub(super) fn log_use(&self) {
+        if !self.use_logged.swap(true, Ordering::Relaxed) {
+            let age =
+                Duration::from_millis(now_ms().saturating_sub(self.written_at_ms().unwrap_or_default()));
+            tracing::warn!(path = ?self.path, ?age, "the registry is unreachable or out of date; using its snapshot on disk");
+        }
     }
 
     async fn load(&self) -> Contents {
@@ -177,23 +188,14 @@ impl Saved<'_> {
     /// Returns the newer of the saved and the adopted node.
     pub(super) fn node(&self, path: &str) -> Option<Node> {
         let in_file = self.contents.nodes.get(path);
-        match self.snapshot.state.lock().adopted.get(path) {
+        let state = self.snapshot.state.lock();
+        match state.adopted.get(path) {
             None => in_file.cloned(),
             Some(None) => None,
             Some(Some(adopted)) => {
-                let newer = in_file.filter(|node| node.changed > adopted.changed);
+                let newer = in_file.filter(|node| node.changed > adopted.changed && !state.prefers_adopted);
                 Some(newer.unwrap_or(adopted).clone())
             }
-        }
-    }
-
-    /// Logs once that the snapshot is in use.
-    pub(super) fn log_use(&self) {
-        if !self.snapshot.use_logged.swap(true, Ordering::Relaxed) {
-            let age = Duration::from_millis(
-                now_ms().saturating_sub(self.snapshot.written_at_ms().unwrap_or_default()),
-            );
-            tracing::warn!(path = ?self.snapshot.path, ?age, "the registry is unreachable; using its snapshot on disk");
         }
     }
 }

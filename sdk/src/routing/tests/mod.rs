@@ -7,4 +7,5 @@ mod offline;
 mod outage;
 mod reading;
 mod release;
+mod restore;
 mod support;

@@ -11,12 +11,12 @@ use crate::routing::{ResolveError, RoutingConfig};
 
 const FILE: &str = "snapshot.json";
 
-fn with_snapshot(dir: &TempDir) -> RoutingConfig {
+pub(super) fn with_snapshot(dir: &TempDir) -> RoutingConfig {
     RoutingConfig { snapshot: Some(dir.path().join(FILE)), ..config() }
 }
 
 /// Runs a process that resolves topic `t` and group `g` on cluster `a`, and returns the directory of its snapshot.
-async fn earlier_process(operator: &Operator) -> TempDir {
+pub(super) async fn earlier_process(operator: &Operator) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     operator.topic_on("t", "a").await;
     operator.put("/zms/consumergroup/g", "clusterName=a\nbindingTopic=t").await;
@@ -129,21 +129,4 @@ async fn a_start_that_waits_for_the_registry_finds_it_when_it_comes_up() {
     });
     let _lease = lease.unwrap();
     assert_eq!(sink.last().source, Source::Registry);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_state_older_than_the_snapshot_is_not_adopted_either() {
-    let operator = Operator::with_clusters().await;
-    operator.topic_on("t", "b").await;
-    let old = crate::registry::port::Registry::read(&operator.0, "/zms/topic/t").await.unwrap();
-    let dir = earlier_process(&operator).await;
-    let client = offline(&operator);
-    client.answer("/zms/topic/t", Ok(old));
-    let Service { router, sink, .. } = &Service::start(&client, with_snapshot(&dir)).await.unwrap();
-    client.inner.reconnect();
-    eventually("a stale read", || router.inspect().counters.stale_reads > 0).await;
-    assert_eq!(sink.clusters(), ["a"]);
-    client.answer_truly();
-    operator.topic_on("t", "b").await;
-    sink.wait_for_cluster("b").await;
 }
