@@ -35,8 +35,10 @@ mod group_links;
 pub(crate) mod java;
 mod link_rules;
 pub(crate) mod membership;
+mod repair;
 mod settings;
 mod store;
+mod strays;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -52,7 +54,11 @@ pub use error::AdminError;
 pub use group_links::{GroupLinks, Link, LinkSource};
 #[doc(hidden)]
 pub use membership::absent_consumers;
+#[doc(hidden)]
+pub use repair::TopicRepair;
 pub use settings::{BackupState, UnsyncedEntry};
+#[doc(hidden)]
+pub use strays::StrayClient;
 pub use zms_core::metadata::{
     BrokerKind, ClusterMeta, Format, GrayRelease, GroupMeta, MetaError, StatisticsLogger, TopicMeta,
 };

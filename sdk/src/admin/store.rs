@@ -253,7 +253,15 @@ impl Store {
         let path = K::path(name);
         let missing = || AdminError::Missing { what: K::LABEL, name: name.to_owned() };
         let names = self.registry.children(&path).await?.ok_or_else(missing)?;
-        let path = &path;
+        self.clients_under(&path, names).await
+    }
+
+    /// Reads the registrations with these `names` below `path`.
+    pub(super) async fn clients_under(
+        &self,
+        path: &str,
+        names: Vec<String>,
+    ) -> Result<Vec<LiveClient>, AdminError> {
         let clients = stream::iter(names).map(|name| async move {
             let node = self.registry.read(&format!("{path}/{name}")).await?;
             Ok::<_, RegistryError>(node.map(|node| LiveClient::new(name, &node.data)))

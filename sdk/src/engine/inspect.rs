@@ -194,7 +194,7 @@ pub enum ReadAccess {
 
 impl BrokerGroup {
     /// Returns the committed offsets on a topic, by the index of their partition.
-    pub(crate) fn positions(&self, topic: &str) -> BTreeMap<usize, i64> {
+    pub fn positions(&self, topic: &str) -> BTreeMap<usize, i64> {
         let offsets = self.offsets.get(topic).into_iter().flatten();
         offsets
             .filter_map(|(partition, commit)| Some((usize::try_from(*partition).ok()?, commit.offset)))

@@ -107,7 +107,7 @@ impl Runs {
             if let Some(to) = to.filter(|_| is_news) {
                 events.push(
                     Some(&topic.name),
-                    format!("producers send to {to}; draining the previous cluster"),
+                    format!("the route now leads to {to}; draining the previous cluster"),
                 );
             }
         }

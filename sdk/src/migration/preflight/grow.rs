@@ -88,6 +88,7 @@ pub(in crate::migration) async fn run(
     .await;
     let internal = context.if_inspectable(super::internal_topic::checks(context)).await;
     let checks = [
+        Box::pin(super::stray_clients::checks(shared, topic, &state, false)).await,
         internal,
         vec![request, compaction(context)],
         registered_clients(context).await,

@@ -26,6 +26,7 @@ mod reads;
 mod replicas;
 mod rights;
 mod share_groups;
+mod stray_clients;
 mod streams;
 mod target;
 mod target_contents;
@@ -182,6 +183,11 @@ pub(super) async fn run(
         groups: Vec::new(),
         mode: Some(options.mode.clone()),
     };
+    // A restore also explains a source that lacks the topic, which prevents the other checks.
+    let is_forced = options.mode == Mode::Forced;
+    for check in Box::pin(stray_clients::checks(shared, topic, state, is_forced)).await {
+        preflight.push(check, options);
+    }
     let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let context = Context::new(shared, topic, &entry.value.cluster, options, state, batch);
     let checks = run_checks(&context).await;

@@ -1,0 +1,130 @@
+//! Writes the repair of one topic after a restore.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use zms_core::{
+    metadata::{
+        Format, GroupMeta, TopicMeta,
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    migration::restore::Repair,
+};
+
+use super::{
+    Admin, AdminError,
+    store::{ATTEMPTS, EntryKind, contended, replacement},
+};
+use crate::registry::port::{Op, RegistryError};
+
+/// The changes to a topic's nodes, and to the entries of its groups.
+#[derive(Debug, Clone)]
+pub struct TopicRepair {
+    /// The topic.
+    pub topic: TopicName,
+    /// The version of the migration record that the evidence was read with, or `None` if there was none.
+    pub record_version: Option<i32>,
+    /// Its migration nodes, and the clusters for the entries.
+    pub nodes: Repair,
+    /// The topic's entry as a producer has kept it.
+    pub kept_topic: Option<TopicMeta>,
+    /// The groups' entries as their members have kept them.
+    pub kept_groups: BTreeMap<GroupName, GroupMeta>,
+}
+
+impl TopicRepair {
+    /// Returns the topic's entry after the repair. An existing one keeps the settings that affect no route.
+    pub fn topic_entry(&self, current: Option<&TopicMeta>) -> TopicMeta {
+        let home = &self.nodes.home;
+        let mut entry = current.or(self.kept_topic.as_ref()).cloned().unwrap_or_else(|| {
+            let format = self.kept_groups.values().next().map_or(Format::Json, GroupMeta::format);
+            TopicMeta::new(&path::topic(&self.topic), format, home.clone())
+        });
+        if let Some(kept) = &self.kept_topic {
+            entry.gate.clone_from(&kept.gate);
+            entry.standby = kept.standby.clone().or(entry.standby);
+        }
+        entry.cluster = home.clone();
+        entry
+    }
+
+    /// Returns a group's entry after the repair, or `None` if the group does not consume this topic.
+    pub fn group_entry(&self, group: &GroupName, current: Option<&GroupMeta>) -> Option<GroupMeta> {
+        let kept = self.kept_groups.get(group);
+        // Only a JSON entry can hold several topics, so other topics may need the member's format.
+        let current = current.filter(|it| kept.is_none_or(|kept| kept.topic_names() == it.topic_names()));
+        let mut entry = current.or(kept)?.for_topic(&self.topic)?;
+        if let Some(kept) = kept {
+            entry.gate.clone_from(&kept.gate);
+            entry.retry_topic = kept.retry_topic.clone().or(entry.retry_topic);
+            entry.dead_letter_topic = kept.dead_letter_topic.clone().or(entry.dead_letter_topic);
+        }
+        entry.cluster = ClusterName::clone(self.nodes.groups.get(group).unwrap_or(&entry.cluster));
+        Some(entry)
+    }
+}
+
+impl Admin {
+    /// Writes a repair in one transaction, so that no client combines its record with an entry from the backup.
+    ///
+    /// # Errors
+    /// [`AdminError::Contended`] if the migration record has changed since the evidence was read.
+    #[doc(hidden)]
+    pub async fn repair(&self, repair: &TopicRepair) -> Result<(), AdminError> {
+        let (registry, topic) = (&self.store.registry, &repair.topic);
+        for directory in [path::MIGRATIONS, path::TOPICS, path::GROUPS] {
+            if registry.read(directory).await?.is_none() {
+                match registry.create(directory, Bytes::new()).await {
+                    Ok(()) | Err(RegistryError::Exists { .. }) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+        }
+        for _ in 0..ATTEMPTS {
+            let mut ops =
+                vec![put(path::migration(topic), repair.nodes.record.encode(), repair.record_version)];
+            for (path, data) in repair.nodes.children(topic) {
+                let node = registry.read(&path).await?;
+                if node.as_ref().map_or(!data.is_empty(), |node| node.data != data) {
+                    ops.push(put(path, data, node.map(|node| node.version)));
+                }
+            }
+            ops.extend(self.put_entry(topic.as_str(), |current| Some(repair.topic_entry(current))).await?);
+            for group in repair.nodes.groups.keys() {
+                ops.extend(
+                    self.put_entry(group.as_str(), |current| repair.group_entry(group, current)).await?,
+                );
+            }
+            if self.store.commit(ops).await? {
+                return Ok(());
+            }
+        }
+        Err(contended::<TopicMeta>(topic.as_str()))
+    }
+
+    /// Returns the write that turns an entry, which may be missing, into the result of `change`.
+    async fn put_entry<K: EntryKind>(
+        &self,
+        name: &str,
+        change: impl FnOnce(Option<&K>) -> Option<K>,
+    ) -> Result<Option<Op>, AdminError> {
+        match self.store.find::<K>(name).await {
+            Ok(found) => {
+                change(Some(&found.meta)).map_or(Ok(None), |entry| replacement(name, &found, &entry))
+            }
+            Err(AdminError::Missing { .. }) => {
+                let empty = self.store.registry.read(&K::path(name)).await?.map(|node| node.version);
+                Ok(change(None).map(|entry| put(K::path(name), entry.encode(), empty)))
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+fn put(path: String, data: Bytes, version: Option<i32>) -> Op {
+    match version {
+        Some(version) => Op::Set { path, data, version },
+        None => Op::Create { path, data },
+    }
+}
