@@ -72,7 +72,7 @@ const ZMSCTL: Rules = Rules {
         },
         Layers {
             parent: "ops",
-            children: "monitoring doctor registry_file edits placement removal failure_topics migration inventory \
+            children: "monitoring doctor registry_file edits placement removal failure_topics migration repair inventory \
                    backlog brokers registry problem",
         },
     ],

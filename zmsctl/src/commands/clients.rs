@@ -34,12 +34,19 @@ impl ClientsArgs {
             self.group = groups.iter().filter_map(|entry| GroupName::new(&entry.name).ok()).collect();
         }
         let rows = rows(admin, &self.topic, &self.group, all).await?;
-        let legacy = rows.iter().filter(|row| row.moves != TAKES_PART).count() as u64;
+        let legacy = rows.iter().filter(|row| row.moves != TAKES_PART && row.stray.is_none()).count() as u64;
         if legacy > 0 {
             note(&format!(
                 "{} cannot take part in migrations, which blocks ordered mode; upgrade each such client, \
                  or see --mode strict and --legacy of `zmsctl topic migrate`",
                 plural(legacy, "client")
+            ));
+        }
+        let strays = rows.iter().filter(|row| row.stray.is_some()).count() as u64;
+        if strays > 0 {
+            note(&format!(
+                "{} may not follow the registry, as after a restore; see `zmsctl doctor`",
+                plural(strays, "client")
             ));
         }
         Ok(View::Many { columns: COLUMNS, rows: rows.iter().map(|row| json!(row)).collect() })

@@ -16,6 +16,7 @@ pub(crate) mod problem;
 pub(crate) mod registry;
 pub(crate) mod registry_file;
 pub(crate) mod removal;
+pub(crate) mod repair;
 
 use std::time::Duration;
 

@@ -1,10 +1,13 @@
 //! `zmsctl doctor`.
 
+mod repair;
+
 use clap::Args;
 use serde_json::json;
 use zms_sdk::{ClusterName, TopicName};
 
 use crate::{
+    args::removal::Confirmation,
     context::{Context, Output},
     error::CommandError,
     exit::Exit,
@@ -19,6 +22,7 @@ use crate::{
 pub(crate) const ABOUT: &str = "\
 Checks that:
   - entries are readable, consistent, and refer to entries that exist
+  - the registry is not older than the clients and the brokers, as it is after a restore
   - each cluster responds and has the expected cluster id
   - the settings of each topic and group are valid for a client
   - each topic exists and has leaders, and the size limits of its brokers, config and producers are consistent
@@ -32,16 +36,21 @@ Also reports:
   - unregistered topics and groups, and consumers that a migration has left behind
   - settings that the ZMS console has erased, or that have no current backup
 
-Nothing is changed. A finding that applies to several entries is printed and counted once; --output json lists and counts
-each. Clusters are checked in parallel, so unreachable ones cost one --wait in total.
+A finding that applies to several entries is printed and counted once; --output json lists and counts each.
+Clusters are checked in parallel, so unreachable ones cost one --wait in total.
+
+Only --repair changes anything. Run it after every restore of the registry. It finds each topic's cluster from
+the clients' routes and the brokers, shows its plan, and corrects the topic, its groups and its migration record.
 
 Exit codes: 0 no errors (there may be warnings and notes), 20 at least one error, 6 the registry is unreachable.
+With --repair: 0 every topic is verified, 5 no confirmation, 32 a topic is left alone or a client does not follow.
 
 Examples:
   zmsctl doctor
   zmsctl doctor --topic orders
   zmsctl doctor --cluster b --wait 3s
   zmsctl doctor --cluster a --to b
+  zmsctl doctor --repair --plan
   zmsctl doctor --output json | jq '.findings[] | select(.severity == \"error\")'
 ";
 
@@ -54,14 +63,27 @@ pub(crate) struct DoctorArgs {
     /// Check only this topic, with its clusters and groups.
     #[arg(long)]
     topic: Option<TopicName>,
-    /// Also run the preflight checks for a migration to this cluster. A blocking check is an error.
+    /// Also run the preflight checks for a migration to this cluster. A blocking check is an error. With
+    /// --repair, the cluster that the selected topics are on, where the evidence does not show it.
     #[arg(long, value_name = "CLUSTER")]
     to: Option<ClusterName>,
+    /// Correct a registry that was restored from a backup, instead of running the checks.
+    #[arg(long)]
+    repair: bool,
+    /// Only show what the repair would change.
+    #[arg(long, requires = "repair")]
+    plan: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl DoctorArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let request = Request { cluster: self.cluster, topic: self.topic, to: self.to };
+        if self.repair {
+            return Box::pin(repair::run(context, &request, (!self.plan).then_some(&self.confirmation)))
+                .await;
+        }
         match request.examine(context).await {
             Ok((scope, findings)) => Ok(report(&scope, &findings, context.output())),
             Err(failure) if failure.code() == Exit::RegistryUnreachable => {

@@ -15,7 +15,7 @@ use crate::{
     context::Context,
     error::CommandError,
     java_entries,
-    ops::{edits::topic_creation::create, placement::PoolLoad},
+    ops::{edits::topic_creation::create, placement::PoolLoad, repair::ensure_not_moved},
     output::{
         print::note,
         view::{View, fields},
@@ -74,6 +74,7 @@ impl CreateArgs {
         };
         let standby = self.place(context, &admin, registered.as_ref()).await?;
         let cluster = self.cluster(registered.as_ref())?;
+        ensure_not_moved(context, &self.name, &cluster).await?;
         let replicas = if self.register && registered.is_none() {
             let format = self.entry.format(&admin, Some(&cluster)).await?;
             admin.check_format(format, &cluster).await?;

@@ -11,6 +11,7 @@ use zms_sdk::{
 use crate::{
     context::Context,
     error::CommandError,
+    ops::repair::ensure_not_moved,
     output::{print::note, view::View},
 };
 
@@ -44,6 +45,7 @@ impl ReopenArgs {
             (_, Err(error)) => return Err(error.into()),
         };
         admin.cluster(&cluster).await?;
+        ensure_not_moved(context, topic, &cluster).await?;
         let outcome = migrator.reopen(topic, &cluster).await.map_err(|error| match &error {
             MigrationError::Refused(blockers) if matches!(blockers[..], [Blocker::AnotherMove { .. }]) => CommandError::Refused(format!(
                 "a running migration of {topic} controls the fence on {cluster}; end it first: zmsctl migrate resume {topic}"

@@ -16,7 +16,7 @@ use zms_sdk::{
 };
 
 use super::{
-    Request,
+    Request, UNLESS_RESTORED,
     finding::Finding,
     snapshot::{RegistrySnapshot, uses},
 };
@@ -84,7 +84,9 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
 pub(super) fn fenced(topic: &str, cluster: &str, cause: &str) -> Finding {
     Finding::error(format!("topic {topic}"), format!("is closed on cluster {cluster}: {cause}"))
         .means("every send is refused; a migration fences a topic on the cluster that it leaves")
-        .action(format!("if the topic belongs there, run `zmsctl topic reopen {topic} --cluster {cluster}`"))
+        .action(format!(
+            "{UNLESS_RESTORED}; if the topic belongs there, run `zmsctl topic reopen {topic} --cluster {cluster}`"
+        ))
 }
 
 /// Returns `None` if the topic was never migrated, or is being migrated.

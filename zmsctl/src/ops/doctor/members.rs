@@ -20,7 +20,10 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
-use super::{assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list, uncommitted};
+use super::{
+    UNLESS_RESTORED, assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list,
+    uncommitted,
+};
 use crate::{
     context::run_blocking,
     error::CommandError,
@@ -87,7 +90,7 @@ impl Comparison<'_> {
                     return Some(
                         Finding::error(subject, found)
                             .means("they receive no messages: they have died, cannot join, or have missed a change of cluster")
-                            .action(format!("read the log of {absent}, and restart it")),
+                            .action(format!("{UNLESS_RESTORED}; otherwise read the log of {absent}, and restart it")),
                     );
                 }
                 Err(failure) => return Some(unreadable(name, meta, &failure)),

@@ -18,6 +18,7 @@ mod migration;
 mod plain_groups;
 mod reads;
 mod registry;
+mod restore;
 mod retries;
 mod secrets;
 mod settings;
@@ -35,6 +36,9 @@ use self::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{context::Context, error::CommandError};
 
 pub(crate) use self::snapshot::Scope;
+
+/// Precedes a remedy that would split a topic if the registry lacked the cluster that it has migrated to.
+const UNLESS_RESTORED: &str = "if the registry was restored, run `zmsctl doctor --repair` first";
 
 /// Says what to check. The default is everything.
 #[derive(Debug, Default)]
@@ -55,7 +59,18 @@ impl Request {
         findings.extend(spelling::check(&snapshot));
         findings.extend(secrets::check(&*context.registry().await?, &snapshot).await);
         findings.extend(settings::check(&admin, &snapshot).await?);
-        let ((clusters, responding), unread, members, fences, loads, links, copies, defaults, configs) = tokio::join!(
+        let (
+            (clusters, responding),
+            unread,
+            members,
+            fences,
+            loads,
+            links,
+            copies,
+            defaults,
+            configs,
+            restore,
+        ) = tokio::join!(
             kafka::check(&admin, &snapshot, context.timeout()),
             unread::check(context, &snapshot, self),
             members::check(&admin, &snapshot, context.timeout()),
@@ -65,6 +80,7 @@ impl Request {
             Box::pin(copies::check(context, &snapshot, self)),
             Box::pin(defaults::check(context, &snapshot)),
             Box::pin(configs::check(context, &snapshot)),
+            Box::pin(restore::check(context, &snapshot, self)),
         );
         findings.extend(
             clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads).chain(links),
@@ -74,6 +90,7 @@ impl Request {
         findings.extend(Box::pin(late_java::check(context, &snapshot)).await?);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);
         findings.extend(Box::pin(standby::check(context, &snapshot, &responding)).await?);
+        restore.apply_to(&mut findings);
         findings.sort_by(|one, other| (one.severity, &one.subject).cmp(&(other.severity, &other.subject)));
         Ok((snapshot.scope, findings))
     }

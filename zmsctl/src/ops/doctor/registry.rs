@@ -24,8 +24,11 @@ pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
     if snapshot.is_empty() {
         findings.push(
             Finding::warning("registry", "holds no cluster, no topic and no group")
-                .means("either nothing has been registered yet, or this is the wrong registry")
-                .action("check the chroot of --zk; add the first cluster with `zmsctl cluster add`"),
+                .means("nothing has been registered yet, this is the wrong registry, or it has lost its data")
+                .action(
+                    "check the chroot of --zk; add the first cluster with `zmsctl cluster add`; after a loss, apply an \
+                     export or add every cluster, and run `zmsctl doctor --repair`",
+                ),
         );
     }
     for name in &snapshot.scope.clusters {

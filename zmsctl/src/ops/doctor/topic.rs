@@ -5,7 +5,7 @@ use zms_sdk::{
     admin::{BrokerKind, ClusterMeta},
 };
 
-use super::{finding::Finding, kafka::TopicDescription, limits::number};
+use super::{UNLESS_RESTORED, finding::Finding, kafka::TopicDescription, limits::number};
 use crate::text::plural;
 
 /// librdkafka's default of `message.max.bytes`, which the SDK does not change.
@@ -25,7 +25,9 @@ pub(super) fn check(
         return vec![
             Finding::error(subject, format!("does not exist on cluster {cluster}, which its entry names"))
                 .means("sends fail and consumers receive nothing; clients do not create topics automatically")
-                .action(format!("`zmsctl topic create {name} --cluster {cluster} --partitions <N>`")),
+                .action(format!(
+                    "{UNLESS_RESTORED}; otherwise `zmsctl topic create {name} --cluster {cluster} --partitions <N>`"
+                )),
         ];
     };
     let mut findings = Vec::new();

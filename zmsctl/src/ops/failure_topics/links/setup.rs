@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     error::CommandError,
-    ops::{brokers::group_creation, migration::failover, problem::Problem},
+    ops::{brokers::group_creation, migration::failover, problem::Problem, repair::ensure_not_moved},
 };
 
 const DAY_MS: i64 = 86_400_000;
@@ -202,6 +202,7 @@ impl SetUp {
 
     async fn create(&self, inspection: &Inspection<'_>, role: Role, action: &Action) -> Result<(), Problem> {
         let Action { topic, cluster, .. } = action;
+        Box::pin(ensure_not_moved(inspection.context, topic, cluster)).await?;
         let partitions = match role {
             Role::Retries => i32::try_from(retry_topic::PARTITIONS).unwrap_or(i32::MAX),
             Role::DeadLetters => 1,

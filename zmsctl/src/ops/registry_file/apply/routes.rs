@@ -32,6 +32,9 @@ use crate::{
     text::plural,
 };
 
+const AFTER_RESTORE: &str =
+    "to restore an old export, add --no-broker-checks and then run `zmsctl doctor --repair`";
+
 /// A cluster that has responded, with the names of its topics.
 struct Connection {
     brokers: Arc<Brokers>,
@@ -315,8 +318,8 @@ impl Clusters {
         match (other, exists) {
             (Some((other, _)), false) => {
                 return Err(Problem::refused(format!(
-                    "exists on cluster {other} but not on {cluster}, so it may have been migrated; correct the file, or \
-                     create it with `zmsctl topic create {topic} --cluster {cluster}`"
+                    "exists on cluster {other} but not on {cluster}, so it may have been migrated; {AFTER_RESTORE}; \
+                     otherwise correct the file, or create it with `zmsctl topic create {topic} --cluster {cluster}`"
                 )));
             }
             (Some((other, _)), true) => step.warnings.push(format!(
@@ -395,8 +398,8 @@ fn ensure_not_left(
 
 fn closed(topic: &TopicName, cluster: &ClusterName) -> Problem {
     Problem::refused(format!(
-        "{topic} is closed on cluster {cluster} by the write fence of a migration; correct the file to name the cluster that \
-         it was migrated to"
+        "{topic} is closed on cluster {cluster} by the write fence of a migration; {AFTER_RESTORE}; \
+         otherwise correct the file to name the cluster that it was migrated to"
     ))
 }
 

@@ -1,0 +1,96 @@
+//! Reports the signs that the registry was restored from a backup.
+
+use std::collections::BTreeSet;
+
+use futures_util::{StreamExt, stream};
+use zms_core::migration::restore::{Doubt, Stray, locate};
+use zms_sdk::admin::StrayClient;
+
+use super::{Request, finding::Finding, snapshot::RegistrySnapshot};
+use crate::{
+    context::Context,
+    ops::{
+        CONCURRENCY,
+        inventory::Inventory,
+        problem::Problem,
+        repair::{REPAIR, Survey, Surveyor},
+    },
+    text::first_few,
+};
+
+#[derive(Default)]
+pub(super) struct Restore {
+    findings: Vec<Finding>,
+    /// The topics whose entries are out of date, and their groups, as the subjects of findings.
+    outdated: BTreeSet<String>,
+}
+
+pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &Request) -> Restore {
+    let read = async {
+        let inventory = Inventory::new(context).await?;
+        let surveyor = Surveyor::new(&inventory, args.topic.as_ref()).await?;
+        let is_all = args.cluster.is_none() && args.topic.is_none();
+        let topics = surveyor
+            .topics()
+            .into_iter()
+            .filter(|topic| is_all || snapshot.scope.topics.contains(topic.as_str()));
+        let surveys =
+            stream::iter(topics).map(async |topic| Box::pin(surveyor.survey_if_doubtful(&topic)).await);
+        let mut surveys = surveys.buffered(CONCURRENCY);
+        let mut restore = Restore::default();
+        while let Some(survey) = surveys.next().await {
+            // Other checks report the nodes that cannot be read.
+            if let Ok(survey) = survey {
+                restore.add(&survey);
+            }
+        }
+        Ok::<_, Problem>(restore)
+    };
+    read.await.unwrap_or_else(|problem| {
+        let finding =
+            Finding::warning("registry", format!("was not checked for signs of a restore: {problem}"))
+                .means("clients may be using other routes than the registry's")
+                .action("fix the cause and run this again");
+        Restore { findings: vec![finding], ..Restore::default() }
+    })
+}
+
+impl Restore {
+    fn add(&mut self, survey: &Survey) {
+        let subject = format!("topic {}", survey.topic);
+        let silent: Vec<_> =
+            survey.strays.iter().filter(|it| it.reason == Stray::CannotTell).map(StrayClient::name).collect();
+        let Some(sign) = survey.sign_of_restore() else {
+            let silent: Vec<_> = silent.iter().map(String::as_str).collect();
+            let found = format!("each of these clients {}: {}", Stray::CannotTell, first_few(&silent));
+            return self.findings.extend((!silent.is_empty()).then(|| {
+                Finding::warning(subject, found)
+                    .means("a migration or a failover may not reach them")
+                    .action(format!("run `{REPAIR}` unless you have, and then restart them"))
+            }));
+        };
+        let action = match locate(&survey.evidence) {
+            Err(Doubt::UnknownCluster(cluster)) => {
+                format!("add cluster {cluster} with `zmsctl cluster add`, and run `{REPAIR}`")
+            }
+            _ => format!("`{REPAIR}`"),
+        };
+        self.findings.push(
+            Finding::error(&subject, sign)
+                .means(
+                    "the registry was probably restored from a backup; changes do not reach running clients, and new \
+                     ones may use the wrong cluster",
+                )
+                .action(format!("{action}; until then, neither create nor reopen the topic, and restart no client")),
+        );
+        self.outdated.insert(subject);
+        self.outdated.extend(survey.evidence.groups.keys().map(|group| format!("group {group}")));
+    }
+
+    /// Adds these findings, and removes those that take an outdated entry for true. Their remedies would split
+    /// the topic.
+    pub(super) fn apply_to(mut self, findings: &mut Vec<Finding>) {
+        findings.retain(|finding| !self.outdated.contains(&finding.subject));
+        findings.append(&mut self.findings);
+    }
+}
