@@ -13,7 +13,7 @@ use crate::{
         inventory::Inventory,
         repair::{
             Surveyor,
-            plan::{Step, carry_out},
+            plan::{Step, await_clients, carry_out},
         },
     },
     output::{print::note, view::View},
@@ -38,6 +38,7 @@ pub(super) async fn run(
     for cluster in request.cluster.iter().chain(&request.to) {
         inventory.admin.cluster(cluster).await?;
     }
+    await_clients(&inventory.admin, context.timeout()).await?;
     let surveyor = Surveyor::new(&inventory, request.topic.as_ref()).await?;
     let mut steps = surveyor.plan(select(&surveyor, request)?, request.to.as_ref()).await;
     let Some(confirmation) = confirmation else { return Ok(report(&steps, plan_text(&steps))) };

@@ -7,7 +7,10 @@ pub(crate) mod plan;
 mod survey;
 
 use zms_core::migration::restore::{Doubt, locate};
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk::{
+    ClusterName, TopicName,
+    admin::{LiveClient, StrayClient},
+};
 
 pub(crate) use self::survey::{Survey, Surveyor};
 use super::{inventory::Inventory, problem::Problem};
@@ -25,7 +28,8 @@ pub(crate) async fn ensure_not_moved(
 ) -> Result<(), Problem> {
     let inventory = Inventory::new(context).await?;
     let is_listed = inventory.admin.topic(topic).await.is_ok_and(|entry| entry.cluster == *cluster);
-    if !is_listed && inventory.admin.unlisted_clients().await?.is_empty() {
+    let uses_topic = |client: &LiveClient| StrayClient::unlisted(client, topic).is_some();
+    if !is_listed && !inventory.admin.unlisted_clients().await?.iter().any(uses_topic) {
         return Ok(());
     }
     let survey = Surveyor::new(&inventory, Some(topic)).await?.survey(topic).await?;

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
-use zms_core::migration::restore::{CopyState, Doubt, Stray, locate, rebuild};
+use zms_core::{
+    metadata::path,
+    migration::restore::{CopyState, Doubt, Stray, locate, rebuild},
+};
 use zms_sdk::{
-    ClusterName, TopicName,
+    ClusterName, GroupName, TopicName,
     admin::{Admin, StrayClient, TopicRepair},
 };
 
@@ -18,6 +21,23 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A connected client publishes its route a few round trips after the registry has changed.
+const PUBLISHING_TIME: Duration = Duration::from_secs(1);
+
+/// Waits up to `timeout` until no more clients arrive, because a repair often follows `apply` or `cluster add`
+/// at once.
+pub(crate) async fn await_clients(admin: &Admin, timeout: Duration) -> Result<(), Problem> {
+    let deadline = tokio::time::Instant::now() + timeout;
+    let mut before = admin.registry().children(path::UNLISTED).await?;
+    loop {
+        tokio::time::sleep(PUBLISHING_TIME).await;
+        let now = admin.registry().children(path::UNLISTED).await?;
+        if std::mem::replace(&mut before, now) == before || tokio::time::Instant::now() >= deadline {
+            return Ok(());
+        }
+    }
+}
 
 /// The plan for one topic, and later its result.
 #[derive(Debug, Serialize)]
@@ -33,6 +53,8 @@ pub(crate) struct Step {
     pub(crate) problem: Option<String>,
     #[serde(skip)]
     repair: Option<TopicRepair>,
+    #[serde(skip)]
+    groups: Vec<GroupName>,
 }
 
 impl Surveyor<'_> {
@@ -83,6 +105,7 @@ impl Surveyor<'_> {
             next,
             problem: None,
             repair: Some(repair),
+            groups: evidence.groups.keys().cloned().collect(),
         }
     }
 
@@ -200,6 +223,7 @@ impl Step {
             next: Vec::new(),
             problem: Some(problem),
             repair: None,
+            groups: Vec::new(),
         }
     }
 }
@@ -216,7 +240,7 @@ pub(crate) async fn carry_out(admin: &Admin, steps: &mut [Step], timeout: Durati
     let verify = async |step: &mut Step| {
         let Some(repair) = step.repair.as_ref().filter(|_| step.problem.is_none()) else { return };
         let strays = loop {
-            match strays_of(admin, repair).await {
+            match strays_of(admin, &repair.topic, &step.groups).await {
                 Ok(strays) if strays.iter().all(|it| it.reason == Stray::CannotTell) => break strays,
                 result if tokio::time::Instant::now() >= deadline => {
                     let cause = result.map_or_else(
@@ -244,13 +268,16 @@ pub(crate) async fn carry_out(admin: &Admin, steps: &mut [Step], timeout: Durati
     stream::iter(steps).for_each_concurrent(CONCURRENCY, verify).await;
 }
 
-async fn strays_of(admin: &Admin, repair: &TopicRepair) -> Result<Vec<StrayClient>, Problem> {
+async fn strays_of(
+    admin: &Admin,
+    topic: &TopicName,
+    groups: &[GroupName],
+) -> Result<Vec<StrayClient>, Problem> {
     // A client registers under its entry before it leaves this list.
     let unlisted = admin.unlisted_clients().await?;
-    let mut strays: Vec<_> =
-        unlisted.iter().filter_map(|it| StrayClient::unlisted(it, &repair.topic)).collect();
-    for group in [None].into_iter().chain(repair.nodes.groups.keys().map(Some)) {
-        strays.extend(admin.stray_clients(&repair.topic, group).await?.0);
+    let mut strays: Vec<_> = unlisted.iter().filter_map(|it| StrayClient::unlisted(it, topic)).collect();
+    for group in [None].into_iter().chain(groups.iter().map(Some)) {
+        strays.extend(admin.stray_clients(topic, group).await?.0);
     }
     Ok(strays)
 }

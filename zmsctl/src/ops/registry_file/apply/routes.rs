@@ -28,6 +28,7 @@ use crate::{
         problem::Problem,
         registry::{dry_run::DryRun, snapshot::Snapshot},
         registry_file::file::{Fault, RegistryFile},
+        repair::ensure_not_moved,
     },
     text::plural,
 };
@@ -230,6 +231,7 @@ impl Clusters {
             }
             return Ok(None);
         }
+        Box::pin(ensure_not_moved(inventory.context, &request.topic, cluster)).await?;
         step.brokers = Some(Arc::clone(brokers));
         let rejection = brokers.validate(request).await?;
         Ok(rejection.map(|reason| {
