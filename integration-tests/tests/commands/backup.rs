@@ -40,7 +40,8 @@ impl BackupSteps for Deployment<'_> {
     }
 
     fn follow_manual(&self, words: &str) -> Exited {
-        let script = scripts(MANUAL).into_iter().find(|script| script.contains(words)).expect(words);
+        let mut scripts = [MANUAL, "docs/restoring.md"].into_iter().flat_map(scripts);
+        let script = scripts.find(|script| script.contains(words)).expect(words);
         child::run(self.operator.shell(&script).current_dir(self.directory()))
     }
 }
