@@ -19,6 +19,7 @@ mod preflight;
 mod preflight_access;
 mod recovery;
 mod replicas;
+mod restore;
 mod target;
 mod unattended;
 mod under_load;

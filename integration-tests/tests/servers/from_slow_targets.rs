@@ -6,6 +6,10 @@ mod install;
 mod long;
 #[path = "../migrations/under_load/round_trip.rs"]
 mod migrations;
+#[path = "../migrations/restore/site.rs"]
+mod site;
+#[path = "../migrations/restore/volume.rs"]
+mod volume;
 
 use std::{path::Path, process::Command};
 

@@ -11,6 +11,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use tempfile::TempDir;
+
 pub use self::{ensemble::ZooKeeperEnsemble, version::ZooKeeperVersion};
 use super::error::{IoContext, ServiceError};
 use super::install;
@@ -32,6 +34,7 @@ pub struct ZooKeeperServer {
 #[derive(Debug)]
 struct Inner {
     jvm: Jvm,
+    data: PathBuf,
     port: PortLease,
     /// The TLS port.
     secure_port: Option<PortLease>,
@@ -153,8 +156,9 @@ impl ZooKeeperServer {
             fs::create_dir_all(directory.join("data")).context("create the data directory")?;
             fs::write(directory.join("data/myid"), id.to_string()).context("write myid")?;
         }
+        let data = directory.join("data/version-2");
         let jvm = jvm(directory, port.port(), builder);
-        Ok(Self { inner: Arc::new(Inner { jvm, port, secure_port }) })
+        Ok(Self { inner: Arc::new(Inner { jvm, data, port, secure_port }) })
     }
 
     /// Restarts the exited server in `directory` so that it outlives this process, and returns its process id.
@@ -220,6 +224,29 @@ impl ZooKeeperServer {
         self.inner.jvm.start(|| serves(port))
     }
 
+    /// Copies the data of the running server, as a snapshot of its volume does.
+    ///
+    /// # Errors
+    /// When the files cannot be copied.
+    pub fn back_up(&self) -> Result<TempDir, ServiceError> {
+        let backup = tempfile::tempdir().context("create the backup")?;
+        copy_files(&self.inner.data, backup.path()).context("copy the data")?;
+        Ok(backup)
+    }
+
+    /// Restarts the server with the data of a [backup](Self::back_up), or without any.
+    ///
+    /// # Errors
+    /// When the files cannot be replaced, and as [`start`](Self::start).
+    pub fn restore(&self, backup: Option<&TempDir>) -> Result<(), ServiceError> {
+        self.kill();
+        fs::remove_dir_all(&self.inner.data).context("delete the data")?;
+        if let Some(backup) = backup {
+            copy_files(backup.path(), &self.inner.data).context("copy the backup")?;
+        }
+        self.restart()
+    }
+
     /// Returns the total number of watches that clients have set.
     ///
     /// # Errors
@@ -256,6 +283,15 @@ fn jvm(directory: PathBuf, port: u16, builder: &ZooKeeperBuilder) -> Jvm {
         arguments: vec![config.display().to_string()],
         has_own_session: false,
     })
+}
+
+fn copy_files(from: &Path, to: &Path) -> std::io::Result<()> {
+    fs::create_dir_all(to)?;
+    for file in fs::read_dir(from)? {
+        let file = file?;
+        fs::copy(file.path(), to.join(file.file_name()))?;
+    }
+    Ok(())
 }
 
 fn configuration(directory: &Path, port: u16) -> String {
