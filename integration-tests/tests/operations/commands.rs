@@ -9,6 +9,7 @@ pub(crate) const DRAWN: &[&str] = &[
     "cluster remove",
     "cluster set",
     "dlq replay",
+    "doctor --repair",
     "group add",
     "group remove",
     "group reset-offsets",
@@ -88,7 +89,8 @@ fn commands(parent: &str) -> Vec<String> {
 #[test]
 fn every_command_that_writes_is_drawn_or_exempt() {
     let exempt = EXEMPT.iter().flat_map(|(_, commands)| *commands);
-    let mut listed: Vec<&str> = DRAWN.iter().chain(READ_ONLY).chain(exempt).copied().collect();
+    let drawn = DRAWN.iter().filter(|command| !command.contains(" --"));
+    let mut listed: Vec<&str> = drawn.chain(READ_ONLY).chain(exempt).copied().collect();
     let mut existing = commands("");
     listed.sort_unstable();
     existing.sort_unstable();

@@ -37,7 +37,8 @@ pub(crate) struct Servers {
     broker: &'static str,
     replication: usize,
     bootstraps: [String; 2],
-    zookeeper: ZooKeeperServer,
+    /// The other teams' registries.
+    theirs: ZooKeeperServer,
     log_reader: LogReader,
     /// Empty on `RocketMQ`.
     kafka: Vec<KafkaCluster>,
@@ -79,7 +80,7 @@ impl Servers {
             broker,
             replication,
             bootstraps,
-            zookeeper: ZooKeeperServer::start().unwrap(),
+            theirs: ZooKeeperServer::start().unwrap(),
             log_reader,
             kafka: Vec::new(),
             slow_groups: SlowGroups::default(),
@@ -91,6 +92,8 @@ impl Servers {
 /// The registries of one seed.
 pub(crate) struct Site {
     pub(crate) seed: u64,
+    /// Each seed has its own, which it restores.
+    pub(crate) zookeeper: ZooKeeperServer,
     pub(crate) operator: Operator,
     pub(crate) other_team: Operator,
     pub(crate) admins: [Arc<dyn ClusterAdmin>; 2],
@@ -106,10 +109,11 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) fn on(servers: &Servers, seed: u64) -> Self {
-        let Servers { broker, replication, bootstraps, zookeeper, log_reader, kafka, slow_groups, verdicts } =
+        let Servers { broker, replication, bootstraps, theirs, log_reader, kafka, slow_groups, verdicts } =
             servers;
-        let [operator, other_team] = ["ours", "theirs"]
-            .map(|chroot| Operator { registry: format!("{}/{chroot}{seed}", zookeeper.connect_string()) });
+        let zookeeper = ZooKeeperServer::start().unwrap();
+        let [operator, other_team] = [&zookeeper, theirs]
+            .map(|server| Operator { registry: format!("{}/team{seed}", server.connect_string()) });
         let registrations = [0, 1].map(|at| {
             format!(
                 "cluster add {} --broker {broker} --bootstrap {} --pool main",
@@ -130,6 +134,7 @@ impl Site {
         let is_kafka = *broker == "kafka";
         Self {
             seed,
+            zookeeper,
             operator,
             other_team,
             admins,

@@ -118,6 +118,11 @@ impl Stream {
         receipts
     }
 
+    /// Returns how often the service has reconnected to the registry.
+    pub(crate) fn reconnects(&self) -> u64 {
+        self.zms.status().routing.reconnects
+    }
+
     pub(crate) fn is_running(&self) -> bool {
         self.member.is_some()
     }

@@ -10,5 +10,6 @@ mod controllers;
 mod migrations;
 mod registry;
 mod release;
+mod restores;
 mod retries;
 mod retry_member;

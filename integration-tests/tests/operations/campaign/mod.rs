@@ -1,6 +1,7 @@
 //! Draws the steps.
 
 mod readers;
+mod restores;
 
 use std::{
     collections::BTreeMap,
@@ -42,7 +43,7 @@ pub(crate) struct Campaign<'a> {
 
 impl<'a> Campaign<'a> {
     /// Each kind of step with its weight. A step gets the index of a random stream.
-    const STEPS: [(usize, Step<'a>); 25] = [
+    const STEPS: [(usize, Step<'a>); 27] = [
         (5, Self::restart_plain_groups),
         (1, Self::migrate_plain_group),
         (1, Self::migrate_and_roll_back),
@@ -68,6 +69,8 @@ impl<'a> Campaign<'a> {
         (1, Self::reset),
         (1, Self::remove_cluster),
         (2, Self::delete),
+        (1, Self::restore_volume),
+        (1, Self::restore_export),
     ];
 
     /// The kinds of the first two plain groups, each with a step that it meets at once. The seed chooses one
@@ -123,6 +126,10 @@ impl<'a> Campaign<'a> {
             step(self, index);
             self.check();
         }
+        let restore =
+            if self.site.seed.is_multiple_of(2) { Self::restore_export } else { Self::restore_volume };
+        restore(self, 1);
+        self.check();
     }
 
     fn check(&self) {
