@@ -141,13 +141,18 @@ impl Registration {
             return Ok(());
         };
         if registry.read(path::UNLISTED).await?.is_none() {
-            match registry.create_like(path::UNLISTED, path::CLUSTERS).await {
+            let created = match registry.create_like(path::UNLISTED, path::CLUSTERS).await {
+                // ZooKeeper hides the digests of an ACL from a client that may not change it.
+                Err(RegistryError::Denied { .. }) => registry.create(path::UNLISTED, Bytes::new()).await,
+                created => created,
+            };
+            match created {
                 Ok(()) | Err(RegistryError::Exists { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
         // The entries of one process now share a parent, and their random numbers may be equal.
-        let path = self.unlisted.insert(format!("{}/{name}||{}", path::UNLISTED, id.0));
+        let path = self.unlisted.insert(format!("{}/{name}-{}", path::UNLISTED, id.0));
         registry.register(path, data.into()).await.map(drop)
     }
 
