@@ -1,6 +1,6 @@
 //! Writes the repair of one topic after a restore.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zms_core::{
@@ -31,6 +31,8 @@ pub struct TopicRepair {
     pub kept_topic: Option<TopicMeta>,
     /// The groups' entries as their members have kept them.
     pub kept_groups: BTreeMap<GroupName, GroupMeta>,
+    /// The groups that only their offsets show.
+    pub found_groups: BTreeSet<GroupName>,
 }
 
 impl TopicRepair {
@@ -51,6 +53,9 @@ impl TopicRepair {
 
     /// Returns a group's entry after the repair, or `None` if the group does not consume this topic.
     pub fn group_entry(&self, group: &GroupName, current: Option<&GroupMeta>) -> Option<GroupMeta> {
+        if self.found_groups.contains(group) {
+            return self.with_topic(group, current);
+        }
         let kept = self.kept_groups.get(group);
         // Only a JSON entry can hold several topics, so other topics may need the member's format.
         let current = current.filter(|it| kept.is_none_or(|kept| kept.topic_names() == it.topic_names()));
@@ -61,6 +66,24 @@ impl TopicRepair {
             entry.dead_letter_topic = kept.dead_letter_topic.clone().or(entry.dead_letter_topic);
         }
         entry.cluster = ClusterName::clone(self.nodes.groups.get(group).unwrap_or(&entry.cluster));
+        Some(entry)
+    }
+
+    /// The repair of another topic may have added the group already.
+    fn with_topic(&self, group: &GroupName, current: Option<&GroupMeta>) -> Option<GroupMeta> {
+        let cluster = self.nodes.groups.get(group)?;
+        let Some(current) = current else {
+            return Some(GroupMeta::new(
+                &path::group(group),
+                Format::Json,
+                self.topic.clone(),
+                cluster.clone(),
+            ));
+        };
+        let mut entry = current.converted(Format::Json).ok()?;
+        entry.set_topics(&[current.topic_names(), vec![self.topic.clone()]].concat());
+        let mut entry = entry.for_topic(&self.topic)?;
+        entry.cluster = cluster.clone();
         Some(entry)
     }
 }

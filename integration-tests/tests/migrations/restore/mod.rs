@@ -57,31 +57,36 @@ fn services_move_to_a_new_ensemble_without_a_restart() {
 }
 
 #[test]
-fn a_migration_that_waits_for_a_group_at_the_loss_is_resumed() {
-    restore_during_a_migration(false);
+fn a_migration_that_waits_for_a_group_is_resumed_from_any_backup() {
+    std::thread::scope(|scope| {
+        for backup in [Backup::BeforeGroup, Backup::BeforeMigration, Backup::InDrain] {
+            scope.spawn(move || restore_during_a_migration(backup));
+        }
+    });
 }
 
-#[test]
-fn a_migration_that_waits_for_a_group_in_the_backup_is_resumed() {
-    restore_during_a_migration(true);
+#[derive(Clone, Copy)]
+enum Backup {
+    BeforeGroup,
+    BeforeMigration,
+    InDrain,
 }
 
-fn restore_during_a_migration(is_in_backup: bool) {
+fn restore_during_a_migration(backup: Backup) {
     let mut site = Site::start();
     let (fixture, topic) = (site.fixture(), site.topics[1].clone());
     let job = format!("job-{topic}");
+    let mut backups = vec![site.zookeeper.back_up().unwrap()];
     fixture.done(&format!("group add {job} --topic {topic}"));
     fixture.done(&format!("consume {job} --max 1"));
-    let mut backup = site.zookeeper.back_up().unwrap();
+    backups.push(site.zookeeper.back_up().unwrap());
     let mut command = fixture.background(&format!("topic migrate {topic} --to b"));
     await_that("the migration waits for the job", || {
         fixture.run(&format!("migrate status {topic} -o json")).stdout.contains(r#""drain""#)
     });
     command.kill();
-    if is_in_backup {
-        backup = site.zookeeper.back_up().unwrap();
-    }
-    site.zookeeper.restore(Some(&backup)).unwrap();
+    backups.push(site.zookeeper.back_up().unwrap());
+    site.zookeeper.restore(Some(&backups[backup as usize])).unwrap();
     site.await_reconnection();
 
     assert_contains(&fixture.done("doctor --repair --yes"), &format!("Next: zmsctl migrate resume {topic}"));
@@ -134,4 +139,14 @@ fn the_brokers_alone_show_where_topics_have_gone() {
     assert_contains(&fixture.done(&format!("consume {fenced} --max 1")), "new");
     assert_contains(&fixture.done(&format!("topic reopen {fenced} --cluster a")), "removed the write fence");
     fixture.done(&format!("topic retire dlq.{retired} --cluster a --accept-auto-creation --yes"));
+}
+
+#[test]
+fn a_service_without_credentials_refills_a_guarded_registry() {
+    let mut site = Site::start();
+    site.zookeeper.restore(None).unwrap();
+    site.await_reconnection();
+    site.follow("zmsctl cluster add a", &[("zmsctl ", "zmsctl --zk-auth operator:secret ")]);
+    assert_contains(&site.fixture().done("group list"), &site.topics[1]);
+    site.assert_nothing_is_lost();
 }

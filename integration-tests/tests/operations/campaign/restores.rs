@@ -46,7 +46,14 @@ impl Campaign<'_> {
             await_that("the service has reconnected", || stream.reconnects() > before);
         }
         (0..self.streams.len()).for_each(|index| self.send(index));
-        site.done("doctor --repair --yes");
+        let report = site.start("doctor --repair --yes").wait().json();
+        for step in report["topics"].as_array().unwrap().iter().filter(|step| !step["problem"].is_null()) {
+            // Another team's topic without a running reader looks like the target of a lost migration.
+            let stream = self.streams.iter().find(|stream| step["topic"] == *stream.name);
+            let stream = stream.filter(|it| self.bystanders.iter().any(|other| other.topic == it.name));
+            let Stream { name, cluster, .. } = stream.unwrap_or_else(|| panic!("not repaired: {step}"));
+            site.done(&format!("doctor --repair --topic {name} --to {} --yes", CLUSTERS[*cluster]));
+        }
         for stream in &self.streams {
             assert_eq!(site.cluster_of(&stream.name), stream.cluster, "the cluster of {}", stream.name);
         }

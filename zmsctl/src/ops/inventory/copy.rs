@@ -1,8 +1,8 @@
 //! A topic on one cluster.
 
-use std::{ops::Range, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
-use zms_sdk::spi::LogRange;
+use zms_sdk::spi::{Committer, LogRange};
 
 use super::{Cluster, Topic};
 use crate::{
@@ -53,6 +53,14 @@ impl TopicCopy {
         let groups = self.cluster.groups().await?.iter();
         let connected = groups.filter(|(_, group)| !group.members_on(self.topic.name.as_str()).is_empty());
         Ok(connected.map(|(name, _)| name.as_str()).collect())
+    }
+
+    /// Returns the offsets of each group whose last commit on the copy came from this SDK.
+    pub(crate) async fn sdk_offsets(&self) -> Result<BTreeMap<&str, BTreeMap<usize, i64>>, Problem> {
+        let topic = self.topic.name.as_str();
+        let groups =
+            self.cluster.groups().await?.iter().filter(|(_, it)| it.has_commit_by(topic, Committer::Sdk));
+        Ok(groups.map(|(name, group)| (name.as_str(), group.positions(topic))).collect())
     }
 
     /// Returns the offset in each partition from which on the records are at most `age` old.

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use zms_core::{
     migration::{
         AclFence, ConfigFence, FenceQuery, WriteFence, is_fence_config,
-        restore::{CopyEvidence, CopyState, Evidence},
+        restore::{CopyEvidence, CopyState, Evidence, GroupEvidence},
     },
     stats::statistics::is_internal,
 };
@@ -81,7 +81,13 @@ impl Surveyor<'_> {
         for copy in &copies {
             let cluster = copy.cluster.name();
             let mut found = evidence.copies[cluster].clone();
-            if let Err(problem) = compare(copy, &copies, evidence, &mut found).await {
+            let read = async {
+                if copies.len() > 1 {
+                    self.add_unregistered_groups(copy, evidence).await?;
+                }
+                compare(copy, &copies, evidence, &mut found).await
+            };
+            if let Err(problem) = read.await {
                 unread.insert(cluster.clone(), problem);
                 found.state = CopyState::Unread;
             }
@@ -116,6 +122,7 @@ impl Surveyor<'_> {
             state: if brokers.is_closed(&topic.name).await? { CopyState::Fenced } else { CopyState::Open },
             logs: copy.logs.iter().map(|log| log.low..log.high).collect(),
             is_ours: is_internal(name),
+            is_gated: topic.entry.iter().flat_map(|entry| &entry.gate).any(|gate| gate.cluster == *cluster),
             ..CopyEvidence::default()
         };
         let mut offsets = BTreeMap::new();
@@ -136,6 +143,27 @@ impl Surveyor<'_> {
                 copy.consumers().await.map_or(true, |readers| readers.iter().any(is_other));
         }
         Ok(Some(Found { copy, evidence, offsets }))
+    }
+
+    /// A stopped group that is newer than the backup has neither an entry nor a member to publish one.
+    async fn add_unregistered_groups(
+        &self,
+        copy: &TopicCopy,
+        evidence: &mut Evidence,
+    ) -> Result<(), Problem> {
+        for (name, offsets) in copy.sdk_offsets().await? {
+            let Some(name) = GroupName::new(name).ok().filter(|it| !self.snapshot.groups.contains(it)) else {
+                continue;
+            };
+            let unregistered = || GroupEvidence { is_unregistered: true, ..GroupEvidence::default() };
+            evidence
+                .groups
+                .entry(name)
+                .or_insert_with(unregistered)
+                .offsets
+                .insert(copy.cluster.name().clone(), offsets);
+        }
+        Ok(())
     }
 
     fn groups_with_dead_letters_in(&self, topic: &TopicName) -> Vec<&str> {
@@ -160,26 +188,24 @@ async fn compare(
         found.fence = fence_on(copy, model).await?;
     } else if let Some(listed) = open.find(|it| evidence.listed() == Some(it.cluster.name()))
         && listed.cluster.name() != copy.cluster.name()
-        && found.is_ours
-        && !is_explained(copy, evidence)
+        && !is_unread_former(copy, evidence)
     {
         found.has_later_record = has_later_record(copy, listed).await?;
     }
     Ok(())
 }
 
-/// Returns whether the registry knows why another copy may have recent records: a gray release, or a producer
-/// that has stayed on a former copy, which no group has read since.
-fn is_explained(copy: &TopicCopy, evidence: &Evidence) -> bool {
+/// Returns whether the topic has left the copy, and no group has read it since. Recent records then come from
+/// a producer that has stayed there.
+fn is_unread_former(copy: &TopicCopy, evidence: &Evidence) -> bool {
     let cluster = copy.cluster.name();
     let past =
         evidence.history.left(cluster).filter(|_| evidence.record.has_left(&evidence.history, cluster));
-    let is_unread_since = past.is_some_and(|past| {
+    past.is_some_and(|past| {
         let end = |partition: usize| past.final_to.get(partition).or(past.drain_to.get(partition)).copied();
         let mut offsets = evidence.groups.values().filter_map(|group| group.offsets.get(cluster)).flatten();
         offsets.all(|(partition, offset)| end(*partition).is_none_or(|end| *offset <= end))
-    });
-    copy.topic.is_routed_to(cluster) || is_unread_since
+    })
 }
 
 /// Searches for an age at which only one of the copies has a record.

@@ -6,7 +6,10 @@ use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use zms_core::{
     metadata::path,
-    migration::restore::{CopyState, Doubt, Stray, locate, rebuild},
+    migration::{
+        GroupRecord,
+        restore::{CopyState, Doubt, Stray, locate, rebuild},
+    },
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -82,6 +85,12 @@ impl Surveyor<'_> {
             nodes: rebuild(evidence, home, &format!("r{:016x}", fastrand::u64(..)), now_ms()),
             kept_topic: survey.kept_topic(),
             kept_groups: survey.kept_groups(),
+            found_groups: evidence
+                .groups
+                .iter()
+                .filter(|(_, it)| it.is_unregistered)
+                .map(|(name, _)| name.clone())
+                .collect(),
         };
         let mut changes = self.entry_changes(survey, &repair);
         changes.extend(record_changes(survey, &repair));
@@ -126,6 +135,10 @@ impl Surveyor<'_> {
             let before = self.snapshot.groups.usable(name);
             let Some(after) = repair.group_entry(name, before) else { continue };
             match before.and_then(|entry| entry.for_topic(&survey.topic)) {
+                None if repair.found_groups.contains(name) => changes.push(format!(
+                    "add group {name} with default settings, because it has unread records on {}",
+                    after.cluster
+                )),
                 None => changes.push(format!("add group {name} on {}", after.cluster)),
                 Some(before) if before.cluster != after.cluster => {
                     changes.push(format!("point group {name} from {} to {}", before.cluster, after.cluster));
@@ -158,11 +171,14 @@ fn verified_home(survey: &Survey) -> Result<ClusterName, String> {
         }
         Doubt::Unread(cluster) => {
             let cause = unread.get(cluster).map_or_else(|| doubt.to_string(), ToString::to_string);
-            format!("{cause}; fix that and run this again, or {choose}")
+            format!(
+                "{cause}; fix that, with `zmsctl cluster set {cluster}` if the entry is out of date, or {choose}"
+            )
         }
-        Doubt::AllFenced | Doubt::Nowhere => {
-            format!("{doubt}; add the cluster that the registry lacks, or {choose}")
-        }
+        Doubt::AllFenced => format!("{doubt}; add the cluster that the registry lacks, or {choose}"),
+        Doubt::Nowhere => format!(
+            "{doubt}; add the cluster that the registry lacks, or run `zmsctl topic remove {topic}` if the topic was deleted"
+        ),
         Doubt::Several(_) | Doubt::Unproven(_) => format!("{doubt}; {choose}"),
     })
 }
@@ -197,6 +213,10 @@ fn record_changes(survey: &Survey, repair: &TopicRepair) -> Vec<String> {
             changes.push(format!("record {outcome} migration from {from} to {to}"));
         }
         _ => {}
+    }
+    let starts_at_history = |part: &GroupRecord| part.start_at.iter().all(|offset| *offset == 0);
+    if after.history_copy().is_some() && repair.nodes.parts.values().any(starts_at_history) {
+        changes.push("let groups without offsets on the target handle the copied history again".to_owned());
     }
     for cluster in survey.evidence.copies.keys() {
         if after.has_fenced(cluster) && !before.has_fenced(cluster) {
@@ -233,7 +253,7 @@ pub(crate) async fn carry_out(admin: &Admin, steps: &mut [Step], timeout: Durati
     for step in steps.iter_mut() {
         let Some(repair) = &step.repair else { continue };
         if let Err(error) = admin.repair(repair).await {
-            step.problem = Some(format!("{error}; run this again"));
+            step.problem = Some(error.to_string());
         }
     }
     let deadline = tokio::time::Instant::now() + timeout;

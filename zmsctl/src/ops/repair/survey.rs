@@ -129,7 +129,8 @@ impl<'a> Surveyor<'a> {
         strays.extend(self.keeping.get(topic).into_iter().flatten().cloned());
         for group in self.groups.get(topic).into_iter().flatten().filter(|it| !self.has_left_topic(it, topic))
         {
-            let (members, _) = admin.stray_clients(topic, Some(group)).await?;
+            let (members, has_followers) = admin.stray_clients(topic, Some(group)).await?;
+            evidence.has_followers |= has_followers;
             strays.extend(members.into_iter().filter(|it| it.reason == Stray::CannotTell));
             let entry = self.snapshot.groups.usable(group).and_then(|entry| entry.for_topic(topic));
             let is_broadcast = entry.as_ref().is_some_and(|entry| entry.broadcast);

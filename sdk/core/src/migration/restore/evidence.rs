@@ -23,7 +23,7 @@ pub struct Evidence {
     pub history: History,
     /// The routes of the clients that do not follow the registry.
     pub claims: Vec<Claim>,
-    /// Whether a registered producer follows the registry.
+    /// Whether any registered client follows the registry.
     pub has_followers: bool,
     /// The topic on each cluster of the registry.
     pub copies: BTreeMap<ClusterName, CopyEvidence>,
@@ -48,6 +48,7 @@ pub struct Claim {
 
 /// The topic on one cluster.
 #[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct CopyEvidence {
     /// Whether it exists and accepts writes.
     pub state: CopyState,
@@ -57,6 +58,8 @@ pub struct CopyEvidence {
     pub is_ours: bool,
     /// A group that is not registered for the topic reads it.
     pub has_other_readers: bool,
+    /// A gray release sends some clients there.
+    pub is_gated: bool,
     /// It has a later record than the copy that the registry names.
     pub has_later_record: bool,
     /// Its write fence, with the values that reopening it should restore. `None` for a seal.
@@ -82,6 +85,8 @@ pub enum CopyState {
 pub struct GroupEvidence {
     /// The cluster in the registry's entry. `None` if the registry lacks it, or a member does not follow it.
     pub cluster: Option<ClusterName>,
+    /// Only its offsets show that it exists. It may have been added after the backup, or removed on purpose.
+    pub is_unregistered: bool,
     /// Its members keep their own offsets.
     pub is_broadcast: bool,
     /// Its committed offsets on each cluster where it has any, by partition.
@@ -179,7 +184,10 @@ impl Evidence {
             };
             // An operator may have switched only the group.
             let is_group_alone = !is_producer && record.to.as_ref() != Some(cluster);
-            open.extend(self.listed().filter(|it| is_group_alone && self.state(it) == CopyState::Open));
+            // A manual switch leaves no record, so the client may have missed one that the others have followed.
+            let may_be_stale = self.has_followers && record.recency() <= self.record.recency();
+            let is_contested = is_group_alone || may_be_stale;
+            open.extend(self.listed().filter(|it| is_contested && self.state(it) == CopyState::Open));
         }
         match open.len() {
             0 | 1 => Ok(open.pop_first().cloned()),
@@ -194,11 +202,10 @@ impl Evidence {
         let is_closing =
             |name: &ClusterName| has_cut_over && record.from.iter().chain(&record.to).any(|it| it == name);
         let rivals = self.clusters(|name, copy| {
-            name != listed
-                && copy.state == CopyState::Open
-                && copy.is_ours
-                && copy.has_later_record
-                && !is_closing(name)
+            // A stopped group gets its offsets on the target only when it has finished the source.
+            let may_be_ours = copy.is_ours || !copy.has_other_readers;
+            let is_explained = name == listed || copy.is_gated || is_closing(name);
+            copy.state == CopyState::Open && copy.has_later_record && may_be_ours && !is_explained
         });
         match &rivals[..] {
             [] => Ok(listed.clone()),

@@ -134,7 +134,7 @@ impl Builder<'_> {
             self.begin(listed);
             self.end(PastOutcome::Moved);
         }
-        for (name, group) in &self.evidence.groups {
+        for (name, group) in self.evidence.groups.iter().filter(|(_, group)| !group.is_unregistered) {
             // A group on another open copy is where an operator has put it.
             let stays = |it: &&ClusterName| {
                 Some(*it) != listed && matches!(self.evidence.state(it), CopyState::Open | CopyState::Unread)
@@ -165,20 +165,27 @@ impl Builder<'_> {
 
     /// Returns whether groups must read `cluster`, although no known migration is running.
     fn needs_draining(&self, cluster: &ClusterName) -> bool {
-        let (evidence, record) = (self.evidence, &self.repair.record);
+        let evidence = self.evidence;
         let is_listed = evidence.listed() == Some(cluster);
-        // Otherwise the registry is right about this topic, and an operator has left those records behind.
-        let is_wrong = evidence.listed() != Some(self.home);
-        let is_read_elsewhere =
-            evidence.groups.values().any(|it| it.cluster.as_ref() == Some(cluster)) && !is_listed;
-        let may_drain = is_wrong && !record.is_running() && !is_read_elsewhere;
+        let has_group = evidence.groups.values().any(|group| group.cluster.as_ref() == Some(cluster));
+        let is_in_use =
+            !is_listed && (has_group || evidence.copies.get(cluster).is_some_and(|it| it.is_gated));
         match evidence.state(cluster) {
-            _ if !may_drain => false,
+            _ if is_in_use || self.repair.record.is_running() => false,
             // Services that have started without a snapshot use the listed copy.
             CopyState::Open if is_listed => evidence.has_followers || self.is_awaited(cluster),
-            CopyState::Open | CopyState::Fenced => !self.is_known_former(cluster) && self.is_awaited(cluster),
+            // Another team's topic of this name has unread records too.
+            _ if !is_listed && !evidence.copies.get(cluster).is_some_and(|copy| copy.is_ours) => false,
+            CopyState::Open | CopyState::Fenced => !self.is_as_left(cluster) && self.is_awaited(cluster),
             CopyState::Missing | CopyState::Unread => false,
         }
+    }
+
+    /// Returns whether a known migration has ended with the copy as it is now. An operator has then chosen to
+    /// leave its unread records behind.
+    fn is_as_left(&self, cluster: &ClusterName) -> bool {
+        let past = self.repair.history.left(cluster).filter(|past| !past.final_to.is_empty());
+        self.is_known_former(cluster) && past.is_none_or(|past| past.final_to == self.ends(cluster))
     }
 
     fn is_known_former(&self, cluster: &ClusterName) -> bool {
@@ -189,9 +196,10 @@ impl Builder<'_> {
 
     /// Returns whether a group has unread records on `cluster`, or has yet to get its start offsets.
     fn is_awaited(&self, cluster: &ClusterName) -> bool {
+        let has_moved = self.evidence.listed() != Some(self.home) || self.repair.record.is_running();
         self.evidence.groups.values().any(|group| {
-            group.offsets.contains_key(cluster)
-                && (self.has_unread(group, cluster) || !group.offsets.contains_key(self.home))
+            let lacks_start = group.offsets.contains_key(cluster) && !group.offsets.contains_key(self.home);
+            self.has_unread(group, cluster) || (lacks_start && has_moved && !group.is_unregistered)
         })
     }
 
@@ -256,6 +264,9 @@ impl Builder<'_> {
             || self.evidence.state(tail) == CopyState::Unread;
         let base_start = self.known_starts(&record.id, &target);
         for (name, group) in &self.evidence.groups {
+            if group.is_unregistered && !self.has_unread(group, tail) {
+                continue;
+            }
             // The coordinator commits the start offsets of a group before it switches it.
             let lacks_start = !group.offsets.contains_key(self.home) && target == *self.home;
             let is_draining =
@@ -304,10 +315,12 @@ impl Builder<'_> {
     fn note_copies(&mut self) {
         for (cluster, copy) in &self.evidence.copies {
             let is_listed = self.evidence.listed() == Some(cluster);
+            let is_ours =
+                is_listed || copy.is_ours || self.is_known_former(cluster) || self.may_have_passed(cluster);
             let record = &mut self.repair.record;
             match copy.state {
                 CopyState::Open if cluster == self.home => record.forget_fence(cluster),
-                CopyState::Fenced if is_listed || !copy.has_other_readers => self.note_fence(cluster, copy),
+                CopyState::Fenced if is_ours => self.note_fence(cluster, copy),
                 CopyState::Missing if is_listed || record.has_fenced(cluster) => {
                     record.forget_fence(cluster);
                     record.forget_barriers(cluster);
@@ -320,6 +333,16 @@ impl Builder<'_> {
         if exists && self.repair.record.copy_note(self.home) == Some(CopyNote::Retired) {
             self.repair.record.set_copy_note(self.home, None);
         }
+    }
+
+    /// Returns whether a topic that has moved may have passed through `cluster`, which nobody else has read.
+    fn may_have_passed(&self, cluster: &ClusterName) -> bool {
+        let Evidence { groups, copies, .. } = self.evidence;
+        let has_others =
+            groups.values().any(|group| group.is_unregistered && group.offsets.contains_key(cluster));
+        self.evidence.listed() != Some(self.home)
+            && !has_others
+            && copies.get(cluster).is_some_and(|it| !it.has_other_readers)
     }
 
     fn note_fence(&mut self, cluster: &ClusterName, copy: &CopyEvidence) {

@@ -48,7 +48,7 @@ impl fmt::Display for Stray {
         match self {
             Self::Keeps(route) => write!(f, "stays on {}, although {}", route.cluster, route.disagreement),
             Self::CannotTell => f.write_str(
-                "has started before the registry was restored, and is too old to say whether it follows it",
+                "has started before the registry was created or repaired, and is too old to say whether it follows it",
             ),
         }
     }

@@ -41,7 +41,8 @@ fn evidence(a: CopyState, b: CopyState) -> Evidence {
     };
     let copies = BTreeMap::from([(name("a"), copy(a)), (name("b"), copy(b))]);
     let offsets = copies.iter().filter(|(_, it)| it.is_ours).map(|(at, _)| (at.clone(), [(0, 10)].into()));
-    let group = GroupEvidence { cluster: Some(name("a")), is_broadcast: false, offsets: offsets.collect() };
+    let group =
+        GroupEvidence { cluster: Some(name("a")), offsets: offsets.collect(), ..GroupEvidence::default() };
     Evidence { entry: Some(name("a")), copies, groups: [(billing(), group)].into(), ..Evidence::default() }
 }
 
@@ -152,4 +153,57 @@ fn a_kept_route_omits_clusters_and_oversized_nodes() {
     let text = kept.to_value().to_string();
     assert!(!text.contains("secret") && text.len() < 1_000, "{text}");
     assert_eq!(KeptRoute::read(&kept.to_value()).unwrap().topic_entry().unwrap().cluster, name("b"));
+}
+
+#[test]
+fn later_records_on_a_copy_without_offsets_are_a_doubt_unless_another_team_reads_them() {
+    let mut evidence = evidence(CopyState::Open, CopyState::Open);
+    let copy = evidence.copies.get_mut(&name("b")).unwrap();
+    (copy.is_ours, copy.has_later_record) = (false, true);
+    assert_eq!(locate(&evidence), Err(Doubt::Several(vec![name("a"), name("b")])));
+    evidence.copies.get_mut(&name("b")).unwrap().has_other_readers = true;
+    assert_eq!(locate(&evidence), Ok(name("a")));
+}
+
+#[test]
+fn an_old_snapshot_does_not_outvote_the_clients_that_follow_the_registry() {
+    let mut evidence = Evidence { has_followers: true, ..evidence(CopyState::Open, CopyState::Open) };
+    evidence.claims = vec![claim("b", Record::default())];
+    assert_eq!(locate(&evidence), Err(Doubt::Several(vec![name("a"), name("b")])));
+    evidence.claims = vec![claim("b", migration(Phase::Idle))];
+    assert_eq!(locate(&evidence), Ok(name("b")));
+}
+
+#[test]
+fn a_lost_migration_back_to_the_listed_cluster_is_finished() {
+    let mut evidence = evidence(CopyState::Open, CopyState::Open);
+    assert!(!repair(&evidence).record.is_running());
+    evidence.groups.get_mut(&billing()).unwrap().offsets.insert(name("b"), [(0, 4)].into());
+    let Repair { record, groups, .. } = repair(&evidence);
+    assert_eq!((record.phase, record.from, &groups[&billing()]), (Phase::Drain, Some(name("b")), &name("b")));
+}
+
+#[test]
+fn a_group_that_only_the_brokers_know_is_added_only_for_its_backlog() {
+    for (offset, is_added) in [(4, true), (10, false)] {
+        let mut evidence = evidence(CopyState::Open, CopyState::Open);
+        evidence.claims = vec![claim("b", migration(Phase::Drain))];
+        let offsets = [(name("a"), [(0, offset)].into())].into();
+        evidence.groups =
+            [(billing(), GroupEvidence { is_unregistered: true, offsets, ..Default::default() })].into();
+        assert_eq!(repair(&evidence).groups.get(&billing()), is_added.then(|| name("a")).as_ref());
+    }
+}
+
+#[test]
+fn another_teams_copy_is_neither_drained_nor_recorded() {
+    for state in [CopyState::Open, CopyState::Fenced] {
+        let mut evidence = evidence(CopyState::Open, state);
+        evidence.copies.get_mut(&name("b")).unwrap().is_ours = false;
+        let offsets = [(name("b"), [(0, 4)].into())].into();
+        evidence.groups =
+            [(billing(), GroupEvidence { is_unregistered: true, offsets, ..Default::default() })].into();
+        let Repair { record, groups, .. } = repair(&evidence);
+        assert!(record.id.is_empty() && !record.has_fenced(&name("b")) && groups.is_empty(), "{record:?}");
+    }
 }
