@@ -1,6 +1,6 @@
 //! Generates the manual's reference of commands and settings, and checks that its files are current.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use clap::{Arg, Command, CommandFactory};
 use zms_core::metadata::property::{Scope, names};
@@ -34,8 +34,12 @@ fn the_reference_of_commands_is_current() {
     page.extend(cli.get_arguments().map(argument));
     let help = cli.get_after_help().unwrap().to_string();
     writeln!(page, "\n```text\n{}\n```", help.strip_prefix(EXIT_CODES).unwrap().trim()).unwrap();
-    for command in cli.get_subcommands() {
-        describe(&mut page, "zmsctl", command);
+    let commands = leaves("zmsctl", &cli);
+    let shared = shared_options(&commands);
+    page += "\n## Options of several commands\n\nEach command below names those that it takes.\n\n";
+    page.extend(shared.values().map(String::as_str));
+    for (path, command) in commands {
+        describe(&mut page, &path, command, &shared);
     }
     assert_current("docs/reference/commands.md", &page);
 }
@@ -58,15 +62,42 @@ fn the_reference_of_settings_is_current() {
     assert_current("docs/reference/settings.md", &page);
 }
 
-fn describe(page: &mut String, parent: &str, command: &Command) {
-    let path = format!("{parent} {}", command.get_name());
-    let mut subcommands = command.get_subcommands().filter(|it| !it.is_hide_set()).peekable();
-    if subcommands.peek().is_some() {
-        return subcommands.for_each(|subcommand| describe(page, &path, subcommand));
+/// Returns the commands that have no subcommands, each with its full name.
+fn leaves<'a>(path: &str, command: &'a Command) -> Vec<(String, &'a Command)> {
+    let subcommands = command.get_subcommands().filter(|it| !it.is_hide_set());
+    let below: Vec<_> = subcommands.flat_map(|it| leaves(&format!("{path} {}", it.get_name()), it)).collect();
+    if below.is_empty() { vec![(path.to_owned(), command)] } else { below }
+}
+
+fn visible_arguments(command: &Command) -> impl Iterator<Item = &Arg> {
+    command.get_arguments().filter(|it| !it.is_hide_set())
+}
+
+/// Returns the most frequent text of each option that several commands describe in the same words.
+fn shared_options<'a>(commands: &[(String, &'a Command)]) -> BTreeMap<&'a str, String> {
+    let mut counts = BTreeMap::<(&str, String), usize>::new();
+    for arg in commands.iter().flat_map(|(_, command)| visible_arguments(command)) {
+        if let Some(name) = arg.get_long() {
+            *counts.entry((name, argument(arg))).or_default() += 1;
+        }
     }
+    let mut repeated: Vec<_> = counts.into_iter().filter(|(_, count)| *count > 1).collect();
+    repeated.sort_by_key(|(_, count)| *count);
+    repeated.into_iter().map(|(option, _)| option).collect()
+}
+
+fn describe(page: &mut String, path: &str, command: &Command, shared: &BTreeMap<&str, String>) {
     let about = command.get_long_about().or(command.get_about()).unwrap().to_string();
     write!(page, "\n## {path}\n\n{}", wrap(&sentence(&about), "")).unwrap();
-    let arguments: String = command.get_arguments().filter(|it| !it.is_hide_set()).map(argument).collect();
+    let is_shared = |arg: &&Arg| arg.get_long().and_then(|name| shared.get(name)) == Some(&argument(arg));
+    let (common, own): (Vec<_>, Vec<_>) = visible_arguments(command).partition(is_shared);
+    let mut arguments: String = own.into_iter().map(argument).collect();
+    if !common.is_empty() {
+        let names: Vec<_> =
+            common.iter().filter_map(|arg| Some(format!("`--{}`", arg.get_long()?))).collect();
+        arguments +=
+            &wrap(&format!("- [Shared options](#options-of-several-commands): {}.", names.join(", ")), "  ");
+    }
     if !arguments.is_empty() {
         write!(page, "\n{arguments}").unwrap();
     }
