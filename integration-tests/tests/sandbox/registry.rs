@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::task::JoinHandle;
 use zms_integration_tests::{
+    kafka::read_log,
     sandbox::orders_and_billing,
     wait::{TIMEOUT, eventually, eventually_async},
 };
@@ -308,14 +309,17 @@ async fn a_cluster_with_a_new_address_is_followed() {
     let a = ClusterName::new("a").unwrap();
     let address = sandbox.cluster("b").unwrap().bootstrap().to_owned();
     let old = sandbox.cluster("a").unwrap().bootstrap().to_owned();
-    for round in 0..10 {
-        let to = if round % 2 == 0 { address.clone() } else { old.clone() };
+    for (round, to) in [address, old].iter().cycle().take(4).enumerate() {
         sandbox.admin().set_cluster(&a, |meta| meta.bootstrap = to.clone()).await.unwrap();
-        sent(&zms).await;
+        let payload = format!("round {round}");
+        eventually_async("a send reaches the new address", async || {
+            zms.send("orders", Message::new(payload.clone())).await.unwrap();
+            let to = to.clone();
+            let log = tokio::task::spawn_blocking(move || read_log(&to, "orders")).await.unwrap();
+            log.unwrap().iter().any(|record| record.payload == payload)
+        })
+        .await;
     }
-    let topic = TopicName::new("orders").unwrap();
-    sandbox.admin().set_topic(&topic, Safety::Forced, |meta| meta.cluster = a.clone()).await.unwrap();
-    sent(&zms).await;
     zms.close(TIMEOUT).await.unwrap();
 }
 

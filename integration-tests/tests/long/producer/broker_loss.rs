@@ -9,6 +9,7 @@ use zms_integration_tests::{
         CLOSE_TIMEOUT,
         cluster_lease::{ClusterLease, number_of, numbered, until_buffer_is_free},
     },
+    guarantees::{CopiesOnlyInNewEpochs, Guarantee, Position, Record, Stream},
     wait::{eventually, eventually_async, within},
 };
 use zms_sdk::producer::FullCause;
@@ -78,12 +79,24 @@ async fn leaderless_and_under_replicated_partitions_delay_only_their_own_topics(
         handle.close(CLOSE_TIMEOUT).await.unwrap();
     }
     let stored = lease.stored(&replicated).await.remove(&0).unwrap();
-    let mut numbers: Vec<_> = stored.iter().map(|record| number_of(&record.payload)).collect();
     // The request that waited for the dead replica is stored but unconfirmed. If the partition recovers in
     // the middle of five retries, librdkafka starts a new epoch, in which the broker stores it again.
-    numbers.dedup();
-    assert!(stored.len() - numbers.len() <= 1, "{} records are stored", stored.len());
-    assert_eq!(numbers, (0..ORDERED).collect::<Vec<_>>(), "in the order of the sends");
+    let mut copies = CopiesOnlyInNewEpochs::on("a", &lease.cluster, replicated.as_str());
+    let mut first_copies = Vec::new();
+    for (offset, record) in (0..).zip(&stored) {
+        let stream = Stream { producer: "ordered".to_owned(), key: record.key.clone() };
+        let number = number_of(&record.payload);
+        copies.started(&Record {
+            stream,
+            number,
+            at: Position { cluster: "a".to_owned(), partition: 0, offset },
+        });
+        if !first_copies.contains(&number) {
+            first_copies.push(number);
+        }
+    }
+    copies.verdict().unwrap();
+    assert_eq!(first_copies, (0..ORDERED).collect::<Vec<_>>(), "in the order of the sends");
     let stored = lease.stored(&unreplicated).await.remove(&2).unwrap();
     assert_eq!(stored.len() as u64, STUCK, "each once");
 }

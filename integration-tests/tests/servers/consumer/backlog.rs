@@ -94,30 +94,37 @@ fn a_wide_backlog_is_handled_once_while_members_join_and_the_topic_migrates() {
 
 #[test]
 #[ignore = "slow: ./dev test long"]
-fn compressed_backlogs_of_any_width_are_fetched_once_and_in_turns() {
+fn compressed_backlogs_of_up_to_200_partitions_are_fetched_once_and_in_turns() {
     /// The messages in the longest turn. A reader is kept up to twice the planned twelve batches.
     const TURN: u64 = 24 * 64;
     let program = MemberProgram::of_this_test();
     let _heavy = HEAVY.blocking_lock();
-    for (partitions, messages_each) in [(20, 12_000), (200, 2200), (2000, 150)] {
+    for (partitions, messages_each) in [(20, 12_000), (200, 2200)] {
         let shape = Shape { partitions, ..WIDE };
         let backlog = Backlog::new(&shape, messages_each);
         let site = Site::new(&[("a", &shape.cluster().start().unwrap())], &backlog);
         let mut members = site.start(&program, &shape);
-        // The widest topic has less than one turn in each partition, and its empty fetch responses outweigh
-        // so small a backlog. It therefore shows only the memory and the order.
-        let has_several_turns = messages_each > TURN;
-        if has_several_turns {
-            let round = TURN * u64::from(partitions.unsigned_abs());
-            block_on(members.await_handled(round));
-            assert_eq!(members.partitions_served(), usize::try_from(partitions).unwrap());
-        }
+        block_on(members.await_handled(TURN * u64::from(partitions.unsigned_abs())));
+        assert_eq!(members.partitions_served(), usize::try_from(partitions).unwrap());
         block_on(members.await_handled(backlog.messages()));
-        if has_several_turns {
-            site.assert_fetched_once();
-        }
+        site.assert_fetched_once();
         assert_eq!(members.finish(), backlog.messages());
     }
+}
+
+/// Each partition has less than one turn, and the empty fetch responses outweigh so small a backlog. The test
+/// can therefore show neither the turns nor the fetched bytes.
+#[test]
+#[ignore = "slow: ./dev test long"]
+fn a_compressed_backlog_of_2000_partitions_stays_in_order_and_within_its_memory() {
+    let program = MemberProgram::of_this_test();
+    let _heavy = HEAVY.blocking_lock();
+    let shape = Shape { partitions: 2000, ..WIDE };
+    let backlog = Backlog::new(&shape, 150);
+    let site = Site::new(&[("a", &shape.cluster().start().unwrap())], &backlog);
+    let mut members = site.start(&program, &shape);
+    block_on(members.await_handled(backlog.messages()));
+    assert_eq!(members.finish(), backlog.messages());
 }
 
 #[test]

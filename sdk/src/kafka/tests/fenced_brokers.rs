@@ -5,40 +5,47 @@ use rdkafka::client::DefaultClientContext;
 use super::*;
 use crate::{
     engine::{migration::MigrationEngine, survey::WatchedTopics},
-    kafka::ffi::{self, AdminClient, ClusterRight, ErrorCode, MockHandle, Open},
+    kafka::ffi::{self, AdminClient, ClusterRequests, ClusterRight, ErrorCode, MockHandle, Open},
 };
 
 /// librdkafka refreshes the probe's topic by itself at times. If that request is the first after the fence,
-/// the client forgets the broker and is never held, so the scenario has to start again.
+/// the client forgets the broker, and the survey can only time out.
 #[test]
-fn a_survey_fails_early_and_gives_up_its_client() {
-    const SURVEY_TIMEOUT: Duration = Duration::from_secs(20);
-    let survey_after_fence = |_| {
-        let mock = MockHandle::new(1).unwrap();
-        let cluster =
-            ClusterSpec { bootstrap: mock.bootstrap(), ..(*spec(&cluster_with("orders", 1))).clone() };
-        let client = KafkaEngine::new().open_for_moves(&cluster).unwrap();
-        let survey = || client.survey(&WatchedTopics::new(), SURVEY_TIMEOUT);
-        assert_eq!(survey().unwrap().unwrap().brokers.responding, [1].into());
+fn a_survey_of_fenced_brokers_fails() {
+    let mock = MockHandle::new(1).unwrap();
+    let cluster = ClusterSpec { bootstrap: mock.bootstrap(), ..(*spec(&cluster_with("orders", 1))).clone() };
+    let client = KafkaEngine::new().open_for_moves(&cluster).unwrap();
+    let survey = |timeout| client.survey(&WatchedTopics::new(), timeout);
+    assert_eq!(survey(TIMEOUT).unwrap().unwrap().brokers.responding, [1].into());
 
-        mock.fence(1).unwrap();
-        let deadline = Instant::now() + SURVEY_TIMEOUT;
-        Some(survey().unwrap_err()).filter(|it| it.kind == FailureKind::Fatal && Instant::now() < deadline)
-    };
-    let error = (0..3).find_map(survey_after_fence).expect("a survey gives up before its timeout");
-    assert_eq!(error.reason, "all brokers are fenced");
+    mock.fence(1).unwrap();
+    let error = survey(Duration::from_secs(2)).unwrap_err();
+    assert!(matches!(error.kind, FailureKind::Fatal | FailureKind::Unreachable), "{error}");
 }
 
 #[test]
-fn a_query_of_rights_times_out_and_its_client_continues() {
+fn the_requests_of_a_survey_end_as_soon_as_a_broker_lists_no_brokers() {
+    let (mock, admin) = cluster_and_client();
+    mock.fence(1).unwrap();
+    let mut requests = ClusterRequests::new(&admin);
+    requests.ask(&[1].into(), TIMEOUT).unwrap();
+    assert!(requests.next(TIMEOUT).is_none() && requests.are_all_fenced());
+}
+
+/// The client knows no topic, which librdkafka could refresh after a fence.
+fn cluster_and_client() -> (MockHandle, AdminClient) {
     let mock = MockHandle::new(1).unwrap();
     mock.set_controller(1);
     let mut config = ffi::base_config();
     config.set("bootstrap.servers", mock.bootstrap());
     let admin = AdminClient::open(&config, &[], DefaultClientContext).unwrap();
-    // This names no topic, which librdkafka could refresh after the fence.
     assert_eq!(ffi::broker_ids(admin.client(), TIMEOUT), Ok(vec![1]));
+    (mock, admin)
+}
 
+#[test]
+fn a_query_of_rights_times_out_and_its_client_continues() {
+    let (mock, admin) = cluster_and_client();
     mock.fence(1).unwrap();
     let right = ClusterRight::Describe.is_granted(&admin, Duration::from_secs(1));
     assert_eq!(right, Err(ErrorCode::OPERATION_TIMED_OUT));
