@@ -41,7 +41,7 @@ pub use crate::{
         inspect::{
             BrokerGroup, BrokerMember, Committer, GroupOffset, Inspector, Listing, ReadAccess, Replicas,
         },
-        standby::StandbyMember,
+        placeholder_member::StandbyMember,
         topic_admin::{Footprint, TopicAdmin, TopicSize},
     },
     message::{Message, headers::Headers},

@@ -119,7 +119,7 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
         _topic: &TopicName,
         _group: &GroupName,
         _timeout: Duration,
-    ) -> Result<Option<Box<dyn super::standby::StandbyMember>>, EngineError> {
+    ) -> Result<Option<Box<dyn super::placeholder_member::StandbyMember>>, EngineError> {
         Ok(None)
     }
 

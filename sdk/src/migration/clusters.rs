@@ -30,7 +30,7 @@ use crate::{
         Capabilities, ClusterAdmin, EngineError, Engines, FailureKind, OpenError,
         inspect::{BrokerGroup, Inspector},
         migration::{CopyError, HistoryCopier, MigrationClient, MigrationEngine},
-        standby::StandbyMember,
+        placeholder_member::StandbyMember,
     },
     registry::port::SharedRegistry,
     routing::Secrets,
@@ -426,7 +426,7 @@ pub(super) struct ActionPermit<'a> {
 }
 
 impl ActionPermit<'_> {
-    pub(super) async fn join_standby(
+    pub(super) async fn join_as_placeholder(
         self,
         cluster: &ClusterName,
         topic: TopicName,

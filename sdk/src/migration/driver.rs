@@ -35,6 +35,7 @@ use super::{
     open_source,
     options::{MigrationOptions, PreflightScope},
     pause_timer::PauseTimer,
+    placeholder_members::{PlaceholderMembers, waiting_java_groups},
     preflight::{DrainCache, PreflightGate, recheck_java_entries},
     presence::{self, Presence, Subject},
     progress::{MigrationProgress, delays, pauses_producers, warnings},
@@ -42,7 +43,6 @@ use super::{
     reader::{Pause, Reader},
     report::{MigrationOutcome, MigrationReport},
     shared::Shared,
-    standby::{Standbys, waiting_java_groups},
     target,
     verify::ConsumerObserver,
     wake::ChangeSignal,
@@ -76,7 +76,7 @@ pub(super) struct Driver {
     new_pause: Option<Box<Pause>>,
     group_timer: GroupTimer,
     consumers: ConsumerObserver,
-    standbys: Standbys,
+    placeholders: PlaceholderMembers,
     /// When a Java group last finished or began waiting for its backlog, and whether it has one.
     java_wait: Option<(Instant, bool)>,
     is_open_to_java: bool,
@@ -120,7 +120,7 @@ impl Driver {
             new_pause: None,
             group_timer: GroupTimer::default(),
             warnings: Vec::new(),
-            standbys: Standbys::default(),
+            placeholders: PlaceholderMembers::default(),
             java_wait: None,
             is_open_to_java: false,
             notifies_java: watch::Sender::new(false),
@@ -160,7 +160,7 @@ impl Driver {
         let is_growth = self.coordinator.is_growing();
         let has_nothing_to_verify = self.is_abort() || is_growth || self.is_outdated;
         let may_have_java = self.is_open_to_java;
-        std::mem::take(&mut self.standbys).leave().await;
+        std::mem::take(&mut self.placeholders).leave().await;
         drop(self);
         let report = report?;
         migrator.unseal_dead_letters(&report.topic).await?;
@@ -289,7 +289,7 @@ impl Driver {
                     self.notifies_java.send_replace(self.is_open_to_java && is_after_cutover);
                     let ends = state.migration().and_then(|it| it.from.clone().zip(it.to.clone()));
                     self.cutover.send_replace(ends.filter(|_| is_after_cutover));
-                    self.standbys.expire(&state);
+                    self.placeholders.expire(&state);
                     if Box::pin(self.prepare_plain_groups(&state)).await? {
                         continue;
                     }
@@ -451,7 +451,7 @@ impl Driver {
     async fn join_java_groups(&mut self, state: &ObservedState) -> bool {
         !self.is_abort()
             && !self.coordinator.permits().source_is_dead
-            && self.standbys.join(&self.shared.clusters, &self.topic, state).await
+            && self.placeholders.join(&self.shared.clusters, &self.topic, state).await
     }
 
     /// Acquires the permit to pause producers. Returns `false` if that took a wait, which outdates the observed state.
@@ -519,8 +519,11 @@ impl Driver {
             return Ok(());
         }
         tracing::info!(topic = %self.topic, ?action, "sending a broker request for the migration");
-        let outcome =
-            if self.standbys.commit(&request).await { Ok(()) } else { turn.act(&self.topic, request).await };
+        let outcome = if self.placeholders.commit(&request).await {
+            Ok(())
+        } else {
+            turn.act(&self.topic, request).await
+        };
         action_ended(&mut self.coordinator, &action, outcome);
         Ok(())
     }

@@ -86,6 +86,7 @@ mod open_source;
 mod options;
 mod ownership;
 mod pause_timer;
+mod placeholder_members;
 mod preflight;
 #[doc(hidden)]
 pub mod presence;
@@ -96,7 +97,6 @@ mod reopen;
 mod report;
 mod scheduler;
 mod shared;
-mod standby;
 mod target;
 #[cfg(test)]
 mod tests;

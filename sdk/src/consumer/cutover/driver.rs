@@ -25,11 +25,11 @@ use zms_core::{
 use super::{
     client::{ClientDriver, ClientState},
     drain_lag::DrainLagMonitor,
+    early_connections::EarlyConnections,
     missed_copies::{MissedCopies, Visit},
     probe::GroupOffsetsProbe,
     route_feed::RouteFeed,
     secondary::{Exit, SecondaryConsumer},
-    standby::StandbyConnections,
 };
 use crate::{
     consumer::{
@@ -82,7 +82,7 @@ pub(crate) struct CutoverDriver {
     /// Secondaries that are leaving their cluster.
     closing: Vec<SecondaryConsumer>,
     probes: Vec<GroupOffsetsProbe>,
-    standby: StandbyConnections,
+    early_connections: EarlyConnections,
     drain_lag: DrainLagMonitor,
     /// `None` if the routes do not come from a registry.
     registration: Option<RegistrationHandle>,
@@ -115,7 +115,7 @@ impl CutoverDriver {
             secondary: None,
             closing: Vec::new(),
             probes: Vec::new(),
-            standby: StandbyConnections::default(),
+            early_connections: EarlyConnections::default(),
             drain_lag: DrainLagMonitor::default(),
             registration,
             write: None,
@@ -246,13 +246,13 @@ impl CutoverDriver {
         }
         self.drain_lag.poll(&self.client, self.machine.route(), clients);
 
-        self.standby.poll(&self.client, self.machine.route());
+        self.early_connections.poll(&self.client, self.machine.route());
         let queries = self.machine.queries(clients);
         // A write may fail, and its query then resumes. Keeping the probe keeps its connections.
         self.probes.retain(|probe| queries.contains(&probe.query) || self.write.is_some());
         for query in &queries {
             if !self.probes.iter().any(|probe| probe.query == *query)
-                && let Some(connections) = self.standby.to(&query.clusters)
+                && let Some(connections) = self.early_connections.to(&query.clusters)
             {
                 self.probes.push(GroupOffsetsProbe::new(
                     &self.client,
@@ -443,7 +443,7 @@ impl CutoverDriver {
     fn shut_down(mut self, primary: ClientState) -> usize {
         self.machine.handle_shutdown();
         let primary = self.perform_effects(primary);
-        (self.probes, self.standby) = Default::default();
+        (self.probes, self.early_connections) = Default::default();
         let deadline =
             self.client.context.stop.deadline().unwrap_or_else(|| StopDeadline::after(Duration::ZERO));
         self.closing.extend(self.secondary);

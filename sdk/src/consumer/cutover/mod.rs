@@ -7,7 +7,8 @@
 //! - [`ClientDriver`] opens, polls, replaces and closes one client on the cluster that it is given.
 //! - `secondary` runs the second client of a migration in its own poll loop.
 //! - `catch_up` reads the `missed_copies` of a standalone reader, before the machine runs.
-//! - `probe` reads the group's offsets in the background, on connections that `standby` opens before a cutover.
+//! - `probe` reads the group's offsets in the background, on connections that `early_connections` opens
+//!   before a cutover.
 //!
 //! [`ConsumerCutover`]: zms_core::routing::cutover::ConsumerCutover
 
@@ -15,11 +16,11 @@ mod catch_up;
 mod client;
 mod drain_lag;
 mod driver;
+mod early_connections;
 mod missed_copies;
 mod probe;
 mod route_feed;
 mod secondary;
-mod standby;
 
 pub(crate) use client::ClientDriver;
 pub(crate) use driver::{CloseGuard, CutoverDriver, RegistrationHandle};

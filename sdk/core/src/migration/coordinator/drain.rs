@@ -49,7 +49,7 @@ impl StepContext<'_> {
         // Without cutover offsets, every record would count as consumed.
         let offsets = self.cutover_offsets().filter(|offsets| !offsets.drain_to.is_empty());
         let offsets = offsets.ok_or_else(|| self.incomplete("the cutover offsets"))?;
-        // While the driver's standby member is in the group, no other coordinator can commit these offsets.
+        // While the driver's placeholder is in the group, no other coordinator can commit these offsets.
         if self.state.is_java_group(group.name) {
             self.ensure_start_offsets(group, memory)?;
             // The wait for the source runs while the group consumes its backlog, not during its pause.

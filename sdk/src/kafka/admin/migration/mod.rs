@@ -26,7 +26,7 @@ use zms_core::{
 
 use self::{
     fence_support::available_fences,
-    member::{StartOffsets, commit_as_member, standby::join_as_standby},
+    member::{StartOffsets, commit_as_member, placeholder::join_as_placeholder},
     partitions::ensure_partitions,
     queries::{committed_offsets, group_consumers, partition_ends, topic_facts},
     topic_config::{read_topic_config, validate_topic},
@@ -39,7 +39,7 @@ use crate::{
         ClusterAdmin, EngineError, FailureKind, NewTopic,
         inspect::Inspector,
         migration::{BrokerVersion, MigrationClient, TopicConfig},
-        standby::StandbyMember,
+        placeholder_member::StandbyMember,
         survey::{Survey, WatchedTopics},
         topic_admin::TopicAdmin,
     },
@@ -65,7 +65,7 @@ impl MigrationClient for KafkaAdmin {
         group: &GroupName,
         timeout: Duration,
     ) -> Result<Option<Box<dyn StandbyMember>>, EngineError> {
-        join_as_standby(self, topic, group, timeout).map(Some)
+        join_as_placeholder(self, topic, group, timeout).map(Some)
     }
 
     fn answer(

@@ -3,7 +3,7 @@
 //! Brokers accept a commit from any client while a group is empty, so a delayed one could arrive after the consumers have
 //! resumed, and rewind them. A member's commit is fenced by the group's generation.
 
-pub(super) mod standby;
+pub(super) mod placeholder;
 
 use std::{
     sync::Arc,

@@ -24,13 +24,13 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The connections for the probe that will switch the group. They are opened by a reading whose result is discarded.
 #[derive(Default)]
-pub(super) struct StandbyConnections {
+pub(super) struct EarlyConnections {
     connections: Connections,
     pending: Option<PendingReading>,
     due: Option<Instant>,
 }
 
-impl StandbyConnections {
+impl EarlyConnections {
     /// Opens, refreshes or closes the connections, as the route requires. Does not block.
     pub(super) fn poll(&mut self, client: &ClientDriver, route: &Arc<GroupRoute>) {
         let clusters = clusters_to_read(route)

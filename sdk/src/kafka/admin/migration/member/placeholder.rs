@@ -16,7 +16,7 @@ use zms_core::{
 
 use super::{AssignmentTracker, StartOffsets, await_assignment, check_empty, commit, member_spec};
 use crate::{
-    engine::{ConsumerClient, EngineError, standby::StandbyMember},
+    engine::{ConsumerClient, EngineError, placeholder_member::StandbyMember},
     kafka::{
         admin::{
             KafkaAdmin,
@@ -35,12 +35,12 @@ struct CommitRequest {
     response: SyncSender<Result<(), EngineError>>,
 }
 
-struct Standby {
+struct PlaceholderMember {
     requests: SyncSender<CommitRequest>,
     thread: JoinHandle<()>,
 }
 
-pub(crate) fn join_as_standby(
+pub(crate) fn join_as_placeholder(
     admin: &KafkaAdmin,
     topic: &TopicName,
     group: &GroupName,
@@ -63,7 +63,7 @@ pub(crate) fn join_as_standby(
         serve_while_alone(&monitor, &member, &spec.group, &received);
         Box::new(member).close();
     });
-    Ok(Box::new(Standby { requests, thread: thread.map_err(other)? }))
+    Ok(Box::new(PlaceholderMember { requests, thread: thread.map_err(other)? }))
 }
 
 /// The member is not polled, so it never rejoins: it cannot take partitions from a consumer or commit beside one.
@@ -89,7 +89,7 @@ fn serve_while_alone(
     }
 }
 
-impl StandbyMember for Standby {
+impl StandbyMember for PlaceholderMember {
     fn commit(&self, action: BrokerAction) -> Result<(), EngineError> {
         let (response, outcome) = sync_channel(1);
         self.requests.send(CommitRequest { action, response }).map_err(other)?;

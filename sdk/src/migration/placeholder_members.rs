@@ -1,7 +1,8 @@
 //! Joins each Java group on the target before the cutover, and stays until the group's first consumer arrives.
 //!
-//! Brokers delay the first rebalance of an empty group by `group.initial.rebalance.delay.ms`, and again if a second member
-//! joins meanwhile. A standby member keeps those delays out of the group's pause. The protocol does not depend on it.
+//! Brokers delay the first rebalance of an empty group by `group.initial.rebalance.delay.ms`, and again if a
+//! second member joins meanwhile. A placeholder member keeps those delays out of the group's pause. The
+//! protocol does not depend on it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,19 +17,19 @@ use zms_core::{
 };
 
 use super::clusters::Clusters;
-use crate::engine::standby::StandbyMember;
+use crate::engine::placeholder_member::StandbyMember;
 
 /// How long the members stay outside `drain`. While they do, no other coordinator can commit start offsets.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
-pub(super) struct Standbys {
+pub(super) struct PlaceholderMembers {
     members: BTreeMap<GroupName, Box<dyn StandbyMember>>,
     attempted: BTreeSet<GroupName>,
     idle_since: Option<Instant>,
 }
 
-impl Standbys {
+impl PlaceholderMembers {
     /// Tries once to join each Java group that has not switched. Returns `true` if it did, so that `state`
     /// is outdated.
     pub(super) async fn join(
@@ -43,7 +44,7 @@ impl Standbys {
         let groups: Vec<_> =
             waiting_java_groups(state).filter(|group| self.attempted.insert((*group).clone())).collect();
         let members = join_all(groups.iter().map(|&group| async move {
-            clusters.turn().await.join_standby(target, topic.clone(), group.clone()).await
+            clusters.turn().await.join_as_placeholder(target, topic.clone(), group.clone()).await
         }));
         for (&group, member) in groups.iter().zip(members.await) {
             match member {
@@ -56,7 +57,7 @@ impl Standbys {
         !groups.is_empty()
     }
 
-    /// Commits start offsets through the group's standby member. After `false`, the group has no such member.
+    /// Commits start offsets through the group's placeholder member. After `false`, the group has none.
     pub(super) async fn commit(&mut self, action: &BrokerAction) -> bool {
         let BrokerAction::CommitAsMember { group, .. } = action else { return false };
         let Some(member) = self.members.remove(group) else { return false };
