@@ -1,7 +1,8 @@
 //! Suspends librdkafka's `linger.ms` while waiting does not pay.
 //!
 //! The property cannot be changed on a running client, but librdkafka ignores it during a flush. A thread
-//! therefore spends each period either in a flush or asleep. It parks while the client has no records.
+//! therefore spends each period either in a flush or asleep. One long flush takes less CPU time than a flush
+//! for each send. The thread parks while the client has no records.
 
 use std::{
     io, mem,
@@ -48,7 +49,9 @@ impl LingerThread {
     /// Notes a send after librdkafka has enqueued it.
     pub(super) fn on_send(&self, in_flight: usize) {
         let is_higher = in_flight > self.peak.load(Ordering::Relaxed);
-        if is_higher && self.peak.fetch_max(in_flight, Ordering::SeqCst) == 0 {
+        // Only the first send of a period can find the thread parked.
+        let is_first = is_higher && self.peak.fetch_max(in_flight, Ordering::SeqCst) == 0;
+        if is_first {
             self.wake();
         }
     }
@@ -59,9 +62,11 @@ impl LingerThread {
             let batches = reports.iter().filter(|report| !report.continues_batch);
             let mut reported = self.reported.lock();
             reported.records += reports.len();
-            reported
-                .partitions
-                .extend(batches.filter_map(|it| Some((native.topic_of(it.record())?, it.partition))));
+            for batch in batches {
+                if let Some(topic) = native.topic_of(batch.record()) {
+                    reported.partitions.insert((topic, batch.partition));
+                }
+            }
         }
     }
 
@@ -81,9 +86,10 @@ impl LingerThread {
         let mut has_sent = false;
         while !self.is_stopped.load(Ordering::SeqCst) {
             let Some(client) = native.upgrade() else { return };
-            let is_idle = !has_sent
-                && self.peak.load(Ordering::SeqCst) == 0
-                && counters.outstanding.load(Ordering::SeqCst) == 0;
+            let has_new_send = || self.peak.load(Ordering::SeqCst) > 0;
+            // Records that are left from an earlier period would linger if the thread parked.
+            let has_records = || counters.outstanding.load(Ordering::SeqCst) > 0;
+            let is_idle = !has_sent && !has_new_send() && !has_records();
             if lingers {
                 restore_linger(client);
                 thread::sleep(PERIOD);

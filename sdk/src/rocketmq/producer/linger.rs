@@ -29,6 +29,7 @@ impl LingerPeriods {
     /// Ends the periods that are over, and returns whether records wait in the current one.
     pub(super) fn lingers(&mut self, now: Instant) -> bool {
         if now >= self.ends_at {
+            // After a whole period without a send, the counted traffic is no longer that of the last period.
             let has_paused = now >= self.ends_at + PERIOD;
             self.lingers = mem::take(&mut self.traffic).favors_linger() && !has_paused;
             self.ends_at = now + PERIOD;

@@ -23,8 +23,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(1);
 /// A search of a long queue delays its reports, so the pause after it lasts this many times as long.
 const PAUSE_PER_COST: u32 = 10;
 const MAX_PAUSE: Duration = Duration::from_millis(500);
+/// A hold ends if no record is reported for this many times the mean wait of a batch. A fixed time would take
+/// a long queue for a stall.
+const PATIENCE_PER_WAIT: u32 = 4;
+/// The mean wait can be a few milliseconds, or zero if no batch was acknowledged.
 const MIN_PATIENCE: Duration = Duration::from_secs(1);
+/// A hold delays all of a topic's new records, so it ends after this time even while reports arrive.
 const MAX_HOLD: Duration = Duration::from_secs(10);
+/// A hold takes at most one part in this many of the delivery timeout, which librdkafka does not apply to a
+/// record that it has yet to get.
+const HOLDS_PER_DELIVERY_TIMEOUT: u32 = 3;
 
 /// A client's position, and a topic of which it has records.
 type Share = (usize, TopicName);
@@ -47,11 +55,12 @@ impl Stalls {
         let interval = if self.is_empty() { patience(shared) } else { MIN_PATIENCE };
         if self.checked_at.elapsed() >= interval {
             let clients = shared.clients.load_full();
-            let older =
-                clients.iter().zip(&self.newest).enumerate().flat_map(|(position, (client, newest))| {
-                    topics_up_to(client, *newest).into_iter().map(move |topic| (position, topic))
-                });
-            self.shares = older.collect();
+            // A block that was enqueued before the last check has waited for the whole interval.
+            self.shares.clear();
+            for (position, (client, newest)) in clients.iter().zip(&self.newest).enumerate() {
+                let topics = topics_up_to(client, *newest);
+                self.shares.extend(topics.into_iter().map(|topic| (position, topic)));
+            }
             self.restart(shared);
         }
     }
@@ -75,7 +84,9 @@ impl Stalls {
         let mut givers = HashSet::new();
         let next = |partition| {
             let (from, to) = (owner(current, partition), owner(wanted, partition));
-            let moves = from != to && !self.shares.contains(&(from, topic.name.clone()));
+            // A hold would wait in vain for the reports of a stalled client.
+            let is_stalled = || self.shares.contains(&(from, topic.name.clone()));
+            let moves = from != to && !is_stalled();
             givers.extend(moves.then_some(from));
             if moves { to } else { from }
         };
@@ -87,8 +98,9 @@ impl Stalls {
     }
 
     fn restart(&mut self, shared: &Shared) {
-        let newest =
-            |client: &Arc<KafkaProducer>| client.native.load().as_ref().map_or(0, |it| it.newest_block());
+        let newest = |client: &Arc<KafkaProducer>| {
+            client.native.load().as_ref().map_or(0, |native| native.newest_block())
+        };
         self.newest = shared.clients.load().iter().map(newest).collect();
         self.checked_at = Instant::now();
     }
@@ -142,16 +154,20 @@ pub(super) fn move_topics(
         let busy = busy_shares(&clients);
         let pause = (began.elapsed() * PAUSE_PER_COST).max(POLL_INTERVAL);
         if let Some(busy) = busy {
-            for Move { topic, owners, .. } in moves.extract_if(.., |it| it.awaited(&busy).is_none()) {
+            let ready = moves.extract_if(.., |pending| pending.awaited(&busy).is_none());
+            for Move { topic, owners, .. } in ready {
                 let clients = if owners.is_empty() { Arc::default() } else { Arc::clone(&clients) };
                 if topic.switch(shared, Layout { owners: owners.clone(), clients }) {
                     switched.push((topic.name.clone(), owners));
                 }
                 release(&topic);
             }
-            let left = moves.iter().filter_map(|it| it.awaited(&busy)).sum();
+            let left = moves.iter().filter_map(|pending| pending.awaited(&busy)).sum();
             last_busy = Some(busy);
-            if left < std::mem::replace(&mut awaited, left) {
+            // A queue that is still emptying is no stall, so each report extends the hold.
+            let has_progressed = left < awaited;
+            awaited = left;
+            if has_progressed {
                 deadline = limit.min(Instant::now() + patience(shared));
             }
         }
@@ -189,10 +205,11 @@ fn topics_up_to(client: &KafkaProducer, block: usize) -> HashSet<TopicName> {
 
 /// Returns how long a hold waits for the next report.
 fn patience(shared: &Shared) -> Duration {
-    (shared.pacing.lock().wait() * 4).max(MIN_PATIENCE).min(max_hold(shared))
+    let mean_wait = shared.pacing.lock().wait();
+    (mean_wait * PATIENCE_PER_WAIT).max(MIN_PATIENCE).min(max_hold(shared))
 }
 
 /// Returns how long a hold may take while reports arrive. Its records would wait about as long in the queue.
 fn max_hold(shared: &Shared) -> Duration {
-    MAX_HOLD.min(shared.settings.delivery_timeout / 3)
+    MAX_HOLD.min(shared.settings.delivery_timeout / HOLDS_PER_DELIVERY_TIMEOUT)
 }

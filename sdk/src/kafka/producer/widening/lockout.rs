@@ -35,7 +35,11 @@ impl Lockout {
         self.cut_off_since = is_cut_off.then(|| self.cut_off_since.unwrap_or(now));
         let is_served = |client: &ClientState| {
             let answer = client.answered_at.zip(self.cut_off_since);
-            !client.is_stalled && answer.is_some_and(|(at, since)| at >= since && now - at < RECENT_ANSWER)
+            // An older answer may precede an outage that affects all clients.
+            let proves_service = |(answered_at, cut_off_since): (Instant, Instant)| {
+                answered_at >= cut_off_since && now - answered_at < RECENT_ANSWER
+            };
+            !client.is_stalled && answer.is_some_and(proves_service)
         };
         self.proven_since = clients.iter().any(is_served).then(|| self.proven_since.unwrap_or(now));
         self.proven_since.map_or(Duration::ZERO, |since| now - since)

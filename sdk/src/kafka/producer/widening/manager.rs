@@ -32,6 +32,7 @@ use crate::{
 
 const INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// A new client's first response usually comes from a bootstrap server, and so does not count.
 const METADATA_ATTEMPTS: usize = 3;
 /// The time between two metadata requests, and the same after a failure, during a stall or without a leader.
 const REFRESH: Duration = Duration::from_secs(30);
@@ -43,6 +44,10 @@ const LOCKOUT: Duration = Duration::from_secs(5);
 const LAST_SENDS: Duration = Duration::from_millis(500);
 /// The longest time for which a random width stays.
 const RANDOM_PERIOD_MS: u64 = 800;
+/// The time between two checks for sends that still use the previous topics. A send does not signal its end.
+const SEND_POLL_INTERVAL: Duration = Duration::from_micros(200);
+/// The time between two checks whether a new client has its producer id.
+const PRODUCER_ID_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The leader of each partition, by topic.
 type Leaders = HashMap<TopicName, Vec<Option<i32>>>;
@@ -103,6 +108,8 @@ impl Manager {
         while !shared.is_closed() {
             let width = self.choose_width();
             self.step(width);
+            // Both locks are held until the thread has given up its handle. A width that rises later then
+            // finds no manager and starts one, instead of waking a thread that is about to end.
             let mut thread = shared.manager.lock();
             let mut pacing = shared.pacing.lock();
             pacing.handle_applied(width, Instant::now());
@@ -116,10 +123,11 @@ impl Manager {
         }
         // The close may not have seen the newest clients. For the others, its own deadline is the earlier
         // one.
-        self.further
-            .iter()
-            .filter(|it| it.client.outstanding() == 0)
-            .for_each(|it| it.client.begin_close(DROP_GRACE));
+        for further in &self.further {
+            if further.client.outstanding() == 0 {
+                further.client.begin_close(DROP_GRACE);
+            }
+        }
     }
 
     fn choose_width(&mut self) -> usize {
@@ -148,7 +156,10 @@ impl Manager {
         }
         self.stalls.update(&shared);
         let given_up = self.handle_lockout();
-        if width > 1 && (self.add_new_topics() || has_changed || self.is_refresh_due()) {
+        // With one client, librdkafka chooses the partitions, and the manager needs no metadata.
+        let is_wide = width > 1;
+        let has_new_topics = is_wide && self.add_new_topics();
+        if is_wide && (has_new_topics || has_changed || self.is_refresh_due()) {
             self.needs_refresh = false;
             if let Err(error) = self.refresh() {
                 tracing::debug!(%cluster, %error, "cannot prepare a further connection");
@@ -171,7 +182,7 @@ impl Manager {
     /// not connected for a whole delivery timeout. Their sends fail anyway, and new ones would keep them busy.
     fn handle_lockout(&mut self) -> Vec<usize> {
         let shared = &*self.shared;
-        let further = self.further.iter().map(|it| (&it.client, &it.meter));
+        let further = self.further.iter().map(|further| (&further.client, &further.meter));
         let state = |(client, meter): (&Arc<KafkaProducer>, &Arc<Meter>)| ClientState {
             is_stalled: self.stalls.has_client(meter.client),
             has_connection_errors: client.monitor.has_errors() || meter.is_reconnecting(),
@@ -190,7 +201,13 @@ impl Manager {
             }
             shared.pacing.lock().handle_lockout(now);
         }
-        if self.width > 1 || locked_out < shared.settings.delivery_timeout || clients[0].is_stalled {
+        // Narrowing comes first, because it frees connections for the clients that lack one.
+        let has_narrowed = self.width <= 1;
+        // Closing a client any earlier would fail sends that can still succeed.
+        let have_sends_expired = locked_out >= shared.settings.delivery_timeout;
+        // The first client takes over the partitions, which does not help while it is stalled too.
+        let can_first_take_over = !clients[0].is_stalled;
+        if !(has_narrowed && have_sends_expired && can_first_take_over) {
             return Vec::new();
         }
         let given_up: Vec<_> =
@@ -205,7 +222,9 @@ impl Manager {
     fn add_new_topics(&mut self) -> bool {
         let mut names = std::mem::take(&mut *self.shared.new_topics.lock());
         if self.topics.is_empty() {
-            names.extend(self.shared.first.native.load().iter().flat_map(|it| it.enqueued_topics()));
+            // The sends that caused the queue came before the producer was wide, and noted no topic.
+            let native = self.shared.first.native.load();
+            names.extend(native.iter().flat_map(|native| native.enqueued_topics()));
         }
         names.retain(|name| !self.topics.contains_key(name));
         for name in &names {
@@ -226,16 +245,18 @@ impl Manager {
     fn publish_topics(&self) {
         let topics = self.topics.iter().map(|(name, plan)| (name.clone(), Arc::clone(&plan.topic))).collect();
         let previous = self.shared.topics.swap(Arc::new(topics));
+        // The swap has turned each sender's guard into a counted reference.
         while Arc::strong_count(&previous) > 1 {
-            thread::sleep(Duration::from_micros(200));
+            thread::sleep(SEND_POLL_INTERVAL);
         }
     }
 
     fn is_refresh_due(&self) -> bool {
         let is_urgent = || {
-            self.needs_refresh
-                || !self.stalls.is_empty()
-                || self.topics.values().any(|plan| plan.topic.is_outdated.load(Ordering::Relaxed))
+            // A stall or a refused record can mean that a leader or the number of partitions has changed.
+            let has_stall = !self.stalls.is_empty();
+            let is_outdated = |plan: &TopicPlan| plan.topic.is_outdated.load(Ordering::Relaxed);
+            self.needs_refresh || has_stall || self.topics.values().any(is_outdated)
         };
         let age = self.refreshed_at.elapsed();
         age >= REFRESH || (age >= QUICK_REFRESH && is_urgent())
@@ -252,9 +273,8 @@ impl Manager {
             let count = i32::try_from(leaders.len()).unwrap_or(i32::MAX);
             plan.is_doubtful = count == 0 || plan.topic.partitions.fetch_max(count, Ordering::SeqCst) > count;
             plan.topic.is_outdated.store(false, Ordering::Relaxed);
-            plan.topic.set_leaderless(
-                (0..).zip(leaders).filter(|(_, it)| it.is_none()).map(|(at, _)| at).collect(),
-            );
+            let leaderless = (0..).zip(leaders).filter(|(_, leader)| leader.is_none());
+            plan.topic.set_leaderless(leaderless.map(|(partition, _)| partition).collect());
             self.needs_refresh |= leaders.contains(&None);
             for leader in leaders.iter().skip(plan.ranks.len()) {
                 let ranked = self.ranked.entry(*leader).or_default();
@@ -262,6 +282,7 @@ impl Manager {
                 *ranked += 1;
             }
         }
+        // A client beyond the number of partitions on the fullest broker would get none.
         let needed = self.ranked.values().max().map_or(1, |partitions| self.width.min(*partitions));
         self.open_clients(needed)?;
         let Self { shared, further, topics, width, .. } = self;
@@ -307,10 +328,12 @@ impl Manager {
             || Ok(identity.map(IdentityCheck::share)),
         );
         let client = Arc::new(opened.map_err(|error| failure(FailureKind::Other, error.to_string()))?);
-        shared.producer_expiration.get().inspect(|it| client.set_producer_expiration(**it));
+        if let Some(expiration) = shared.producer_expiration.get() {
+            client.set_producer_expiration(*expiration);
+        }
         meter.attach(shared.this.clone(), &client);
         if shared.adapts_linger.load(Ordering::Relaxed) {
-            client.start_linger().map_err(|it| failure(FailureKind::Other, it.to_string()))?;
+            client.start_linger().map_err(|error| failure(FailureKind::Other, error.to_string()))?;
         }
         let client = FurtherClient { client, meter, prepared: HashMap::new(), brokers: HashSet::new() };
         match self.further.get_mut(position - 1) {
@@ -322,10 +345,9 @@ impl Manager {
     }
 
     fn publish_clients(&self) {
-        let further = self.further.iter().map(|it| &it.client);
-        self.shared
-            .clients
-            .store(Arc::new([&self.shared.first].into_iter().chain(further).cloned().collect()));
+        let further = self.further.iter().map(|further| &further.client);
+        let clients = [&self.shared.first].into_iter().chain(further).cloned().collect();
+        self.shared.clients.store(Arc::new(clients));
     }
 
     /// Returns the client that each partition should have, or none if that is always the first.
@@ -333,7 +355,7 @@ impl Manager {
         let owner = |(partition, rank): (usize, &usize)| {
             let position = rank % self.width;
             let client = position.checked_sub(1).and_then(|at| self.further.get(at));
-            let prepared = client.and_then(|it| it.prepared.get(&plan.topic.name));
+            let prepared = client.and_then(|client| client.prepared.get(&plan.topic.name));
             if prepared.is_some_and(|count| partition < *count) { position } else { 0 }
         };
         let owners: Vec<_> = plan.ranks.iter().enumerate().map(owner).collect();
@@ -344,15 +366,19 @@ impl Manager {
         if self.further.len() >= self.width {
             let used: HashSet<_> = self.topics.values().flat_map(|plan| &plan.owners).copied().collect();
             // The connections of any of them may be the ones that a stalled client lacks.
-            for it in &mut self.further[self.width - 1..] {
-                if !used.contains(&it.meter.client) && !it.is_closed() {
-                    it.close(DROP_GRACE);
+            let is_unused = |further: &FurtherClient| !used.contains(&further.meter.client);
+            for further in &mut self.further[self.width - 1..] {
+                if is_unused(further) && !further.is_closed() {
+                    further.close(DROP_GRACE);
                 }
             }
-            while self.further.pop_if(|it| it.is_closed() && !used.contains(&it.meter.client)).is_some() {}
+            // Owners are positions, so only the clients at the end can be removed.
+            while self.further.pop_if(|last| last.is_closed() && is_unused(last)).is_some() {}
             self.publish_clients();
         }
-        if self.width == 1 && self.further.is_empty() && !self.topics.is_empty() {
+        // Without its topics, the producer sends directly to the first client, and this thread can end.
+        let has_one_client = self.width == 1 && self.further.is_empty();
+        if has_one_client && !self.topics.is_empty() {
             self.topics.clear();
             self.ranked.clear();
             self.shared.new_topics.lock().clear();
@@ -382,15 +408,16 @@ impl FurtherClient {
         }
         let own = read_leaders(&self.client, topics.iter().map(|(name, _)| *name), REQUEST_TIMEOUT)?;
         for (name, leaders) in &own {
+            // A request about one of its partitions is enough to connect to a broker.
             let mut unmet = HashMap::new();
-            unmet.extend((0..).zip(leaders).filter_map(|(partition, leader)| Some(((*leader)?, partition))));
-            unmet.retain(|broker, _| !self.brokers.contains(broker));
+            for (partition, leader) in (0..).zip(leaders) {
+                if let Some(broker) = leader.filter(|broker| !self.brokers.contains(broker)) {
+                    unmet.insert(broker, partition);
+                }
+            }
             if !unmet.is_empty() {
-                self.client.connect_to_leaders(
-                    name,
-                    &unmet.values().copied().collect::<Vec<_>>(),
-                    REQUEST_TIMEOUT,
-                )?;
+                let partitions: Vec<_> = unmet.values().copied().collect();
+                self.client.connect_to_leaders(name, &partitions, REQUEST_TIMEOUT)?;
                 self.brokers.extend(unmet.into_keys());
             }
         }
@@ -399,7 +426,7 @@ impl FurtherClient {
             if shared.is_closed() || Instant::now() >= deadline {
                 return Err(failure(FailureKind::Unreachable, "no broker has given it a producer id"));
             }
-            thread::sleep(Duration::from_millis(2));
+            thread::sleep(PRODUCER_ID_POLL_INTERVAL);
         }
         self.prepared.extend(own.into_iter().map(|(name, leaders)| (name, leaders.len())));
         Ok(())
@@ -417,7 +444,6 @@ fn read_leaders<'a>(
     // librdkafka forgets the metadata of a topic that has no handle.
     topics.iter().try_for_each(|topic| native.keep_topic(topic)).map_err(from_code)?;
     let names: Vec<_> = topics.iter().map(ToString::to_string).collect();
-    // A new client's first response usually comes from a bootstrap server, and so does not count.
     let request = |_| ffi::placements(native.client(), &names, timeout).transpose();
     let placements = (0..METADATA_ATTEMPTS).find_map(request).transpose().map_err(from_code)?;
     let placements =
@@ -425,7 +451,7 @@ fn read_leaders<'a>(
     let leaders = |topic: &TopicName| {
         let partitions = placements.get(topic.as_str())?;
         native.set_partition_count(topic, i32::try_from(partitions.len()).ok()?);
-        Some((topic.clone(), partitions.iter().map(|it| it.leader).collect()))
+        Some((topic.clone(), partitions.iter().map(|partition| partition.leader).collect()))
     };
     Ok(topics.into_iter().filter_map(leaders).collect())
 }

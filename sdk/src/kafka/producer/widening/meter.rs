@@ -101,16 +101,19 @@ impl Interceptor for Meter {
     }
 
     fn on_report(&self, report: &EarlyReport<'_>) {
+        // A batch counts once, with the age of its first record.
         if report.position > 0 {
             return;
         }
         let mut pacing = self.pacing.lock();
         let before = pacing.width();
         if let Some(age) = report.message.age().filter(|_| report.message.error().is_none()) {
-            pacing.handle_batch(age, self.linger.get().is_none_or(|it| it.lingers()));
+            let has_lingered = self.linger.get().is_none_or(|thread| thread.lingers());
+            pacing.handle_batch(age, has_lingered);
         }
         pacing.handle_time(Instant::now());
         let has_changed = pacing.width() != before;
+        // The manager takes its own lock before this one, so keeping it in `wake_manager` could deadlock.
         drop(pacing);
         if has_changed && let Some(producer) = self.producer.get().and_then(Weak::upgrade) {
             producer.wake_manager();

@@ -1,7 +1,8 @@
 //! Shares out a producer's partitions among several librdkafka clients while its requests queue.
 //!
 //! librdkafka puts one partition into each request, and an idempotent client has five requests in flight on a
-//! connection. One client therefore serves five partitions of a broker in a round trip.
+//! connection. One client therefore serves five partitions of a broker in a round trip. See
+//! <https://github.com/confluentinc/librdkafka/issues/1700>.
 //!
 //! | File | Job |
 //! |---|---|
@@ -343,7 +344,7 @@ impl Settings {
         Self {
             is_idempotent: properties.value("enable.idempotence") == Some(true),
             delivery_timeout: Some(time("message.timeout.ms"))
-                .filter(|it| !it.is_zero())
+                .filter(|timeout| !timeout.is_zero())
                 .unwrap_or(Duration::MAX),
             linger: time("linger.ms"),
             keyless: if properties.get(STICKY).is_some() {

@@ -8,8 +8,13 @@ use std::time::{Duration, Instant};
 
 /// The most clients that a producer chooses by itself.
 pub(super) const LIMIT: usize = 8;
-/// The least length of a measurement. It also covers four round trips.
+/// The least length of a measurement.
 const MEASUREMENT: Duration = Duration::from_millis(250);
+/// A measurement also covers this many round trips, or it could end before a distant broker has responded.
+const MEASURED_ROUND_TRIPS: u32 = 4;
+/// The usual round trip rises by one part in this many with each measurement. Otherwise a broker or a network
+/// that has become slower for good would count as overloaded for ever.
+const USUAL_RISE_ONE_IN: u32 = 1000;
 /// A measurement with fewer requests shows no queue.
 const MIN_REQUESTS: u32 = 10;
 /// A shorter wait for the window is not worth another client.
@@ -30,6 +35,19 @@ const MAX_CALM: Duration = Duration::from_secs(600);
 /// The time without a trial after one has failed. It doubles with each further failure.
 const MIN_BACKOFF: Duration = Duration::from_secs(10);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
+/// A trial succeeds if it leaves at most this part of the wait. Without a margin, chance would keep clients
+/// that do not help.
+const IMPROVED_WAIT: Ratio = Ratio { numerator: 3, denominator: 4 };
+/// A queue is still growing if its wait rises by this factor from one measurement to the next.
+const GROWING_WAIT: Ratio = Ratio { numerator: 3, denominator: 2 };
+/// A trial that began while the queue grew also succeeds if it multiplies the rate of requests by this.
+const IMPROVED_RATE: u32 = 2;
+/// The factor by which a trial multiplies the clients, if a batch waits for at least so many round trips.
+/// Each change holds the topics' records, so a long queue gets all the clients that it needs at once.
+const WIDENING_FACTORS: [(Ratio, usize); 2] =
+    [(Ratio { numerator: 3, denominator: 1 }, 8), (Ratio { numerator: 3, denominator: 2 }, 4)];
+/// The factor for any shorter wait.
+const MIN_WIDENING_FACTOR: usize = 2;
 
 /// The decisions of one producer.
 ///
@@ -107,6 +125,12 @@ struct Sample {
 struct Mean {
     sum: Duration,
     count: u32,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Ratio {
+    numerator: u32,
+    denominator: u32,
 }
 
 impl Pacing {
@@ -195,7 +219,11 @@ impl Pacing {
 
     /// Ends the measurement if it is due, which may change the width.
     pub(super) fn handle_time(&mut self, now: Instant) {
-        let round_trips = if self.shortest == Duration::MAX { Duration::ZERO } else { self.shortest * 4 };
+        let round_trips = if self.shortest == Duration::MAX {
+            Duration::ZERO
+        } else {
+            self.shortest * MEASURED_ROUND_TRIPS
+        };
         let length = now.saturating_duration_since(self.sample_began);
         if length < MEASUREMENT.max(round_trips) {
             return;
@@ -204,8 +232,8 @@ impl Pacing {
         self.sample_began = now;
         self.wait = sample.wait.get().unwrap_or_default();
         if let Some(round_trip) = sample.round_trip.get() {
-            // An old minimum rises slowly, because brokers and networks change.
-            self.usual = self.usual.saturating_add(self.usual / 1000).min(round_trip);
+            let risen = self.usual.saturating_add(self.usual / USUAL_RISE_ONE_IN);
+            self.usual = risen.min(round_trip);
         }
         self.phase = self.next_phase(&sample, now);
     }
@@ -235,12 +263,14 @@ impl Pacing {
                 self.back_off(now);
                 self.change_to(trial.width, None)
             }
+            // A trial needs two measurements with a queue, which also show whether the queue is growing.
             Phase::Queued(before) if self.may_widen(sample, now) => self.begin_trial(sample, before, now),
             _ if self.may_widen(sample, now) => Phase::Queued(self.wait),
-            _ if self.width == 1 || sample.crowded * CROWDED_ONE_IN > sample.requests => Phase::Steady,
+            _ if self.width == 1 || !sample.fits_half_of_the_clients() => Phase::Steady,
             Phase::Calm(since) if now >= since + self.calm => {
                 self.backoff = MIN_BACKOFF;
                 self.unneeded_since.get_or_insert(since);
+                // Halving would keep an idle producer's clients open for several more periods of calm.
                 let is_idle = sample.crowded == 0 && sample.requests < MIN_REQUESTS;
                 self.change_to(if is_idle { 1 } else { self.width / 2 }, None)
             }
@@ -253,38 +283,43 @@ impl Pacing {
     fn begin_trial(&mut self, sample: &Sample, earlier_wait: Duration, now: Instant) -> Phase {
         if let Some(since) = self.unneeded_since.take() {
             let pause = now.saturating_duration_since(since);
-            self.calm = if pause < MAX_CALM { (pause * 2).clamp(MIN_CALM, MAX_CALM) } else { MIN_CALM };
+            // No permitted calm outlasts a longer pause, so keeping the clients would gain nothing.
+            let can_outlast_pause = pause < MAX_CALM;
+            self.calm = if can_outlast_pause { (pause * 2).clamp(MIN_CALM, MAX_CALM) } else { MIN_CALM };
         }
         let trial = Trial {
             width: self.width,
             wait: self.wait.min(earlier_wait),
             request_interval: sample.request_interval(),
-            was_growing: self.wait >= earlier_wait * 3 / 2,
+            was_growing: self.wait >= GROWING_WAIT.of(earlier_wait),
         };
         self.change_to(self.wider(sample), Some(trial))
     }
 
     fn may_widen(&self, sample: &Sample, now: Instant) -> bool {
         let Some(round_trip) = sample.round_trip.get() else { return false };
-        let has_queue = sample.requests >= MIN_REQUESTS
-            && sample.filling * FILLING_ONE_IN >= sample.requests
-            && self.wait.saturating_sub(round_trip) >= MIN_QUEUE_TIME;
+        let has_enough_requests = sample.requests >= MIN_REQUESTS;
+        let fills_window = sample.filling * FILLING_ONE_IN >= sample.requests;
+        // A batch spends one round trip in flight, and the rest of its wait in the queue.
+        let waits_for_window = self.wait.saturating_sub(round_trip) >= MIN_QUEUE_TIME;
+        let has_queue = has_enough_requests && fills_window && waits_for_window;
+
+        // A broker that large requests have saturated from the start is slow in its usual round trip too.
         let is_large = sample.bytes >= LARGE_REQUEST * u64::from(sample.requests);
         let unloaded = if is_large { self.shortest } else { self.usual };
         let is_overloaded = round_trip > unloaded * OVERLOAD;
-        has_queue && !is_overloaded && self.width < LIMIT && now >= self.next_trial
+
+        let is_trial_allowed = self.width < LIMIT && now >= self.next_trial;
+        has_queue && !is_overloaded && is_trial_allowed
     }
 
-    /// Each change takes time, so a long queue gets all the clients that it needs at once.
+    /// Returns the width for a trial.
     fn wider(&self, sample: &Sample) -> usize {
         let round_trip = sample.round_trip.get().unwrap_or_default();
-        let factor = if self.wait >= round_trip * 3 {
-            8
-        } else if self.wait >= round_trip * 3 / 2 {
-            4
-        } else {
-            2
-        };
+        let factor = WIDENING_FACTORS
+            .into_iter()
+            .find(|(round_trips, _)| self.wait >= round_trips.of(round_trip))
+            .map_or(MIN_WIDENING_FACTOR, |(_, factor)| factor);
         (self.width * factor).min(LIMIT)
     }
 
@@ -294,10 +329,11 @@ impl Pacing {
     /// partition gets one request, so it has fallen if the brokers now serve many more requests.
     fn has_improved(&self, sample: &Sample, trial: Trial) -> bool {
         let excess = |wait: Duration| wait.saturating_sub(self.shortest);
-        let waits_less = sample.wait.get().is_some_and(|wait| excess(wait) <= excess(trial.wait) * 3 / 4);
+        let waits_less =
+            sample.wait.get().is_some_and(|wait| excess(wait) <= IMPROVED_WAIT.of(excess(trial.wait)));
         let intervals = sample.request_interval().zip(trial.request_interval);
-        let serves_twice_as_many = intervals.is_some_and(|(now, before)| now <= before / 2);
-        waits_less || (trial.was_growing && serves_twice_as_many)
+        let serves_many_more = intervals.is_some_and(|(now, before)| now <= before / IMPROVED_RATE);
+        waits_less || (trial.was_growing && serves_many_more)
     }
 
     fn back_off(&mut self, now: Instant) {
@@ -315,8 +351,19 @@ impl Pacing {
 }
 
 impl Sample {
+    /// Returns whether half of the clients would have served these requests without a queue.
+    fn fits_half_of_the_clients(&self) -> bool {
+        self.crowded * CROWDED_ONE_IN <= self.requests
+    }
+
     fn request_interval(&self) -> Option<Duration> {
         self.length.checked_div(self.requests)
+    }
+}
+
+impl Ratio {
+    fn of(self, time: Duration) -> Duration {
+        time * self.numerator / self.denominator
     }
 }
 

@@ -144,10 +144,9 @@ impl WideTopic {
             match required_partition(shared, &records.get(index), count) {
                 Ok(Some(partition)) => placed.push((index, partition)),
                 Ok(None) => {
-                    placed.push((
-                        index,
-                        *keyless.get_or_insert_with(|| state.rotate(load, shared.settings.keyless, count)),
-                    ));
+                    let rotate = || state.rotate(load, shared.settings.keyless, count);
+                    let partition = *keyless.get_or_insert_with(rotate);
+                    placed.push((index, partition));
                 }
                 Err(error) => refused.push((index, error)),
             }
@@ -173,7 +172,7 @@ impl State {
     /// Chooses the partition for the records of a block that may go to any. `load` has their number and size.
     fn rotate(&mut self, load: (usize, usize), limits: BatchLimits, count: i32) -> i32 {
         let choose = |preferred: Option<i32>| {
-            let first = preferred.map_or_else(|| fastrand::i32(0..count), |it| it % count);
+            let first = preferred.map_or_else(|| fastrand::i32(0..count), |partition| partition % count);
             let has_leader = |partition: &i32| self.leaderless.binary_search(partition).is_err();
             Some((first..count).chain(0..first).find(has_leader).unwrap_or(first))
         };
@@ -190,7 +189,9 @@ fn required_partition(
     match (record.partition, &shared.partitioner) {
         (Some(partition), _) => Ok(Some(partition)),
         (None, Some(custom)) => record.key.map(|key| custom.partition(key, count)).transpose(),
-        (None, None) => Ok(shared.settings.partitioner.and_then(|it| it.partition(record.key, count))),
+        (None, None) => {
+            Ok(shared.settings.partitioner.and_then(|builtin| builtin.partition(record.key, count)))
+        }
     }
 }
 
