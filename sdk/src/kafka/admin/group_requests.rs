@@ -1,4 +1,7 @@
 //! Sends the admin client's requests to a group's coordinator.
+//!
+//! Without a `group.id`, librdkafka can crash when an offset fetch gets `NOT_COORDINATOR`. The upstream
+//! report is <https://github.com/confluentinc/confluent-kafka-javascript/issues/374>.
 
 use std::{sync::Arc, thread, time::Duration};
 

@@ -2,6 +2,9 @@
 //!
 //! It joins no group and commits nothing. A partition on which it meets an error returns to the member, which
 //! reports the error.
+//!
+//! One client would do if it could change its fetch size, and if a pause kept the fetched records
+//! (<https://github.com/confluentinc/librdkafka/issues/5343>).
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -6,6 +6,8 @@
 //!
 //! A seek does cancel a lookup that is waiting for its timer. So the seek is repeated until the leader has
 //! answered a later request, and with that every earlier one on the same connection.
+//!
+//! The upstream report is <https://github.com/confluentinc/librdkafka/issues/2256>.
 
 use std::{
     sync::mpsc::{RecvTimeoutError, sync_channel},

@@ -3,6 +3,8 @@
 //! When a topic is deleted and created again, librdkafka adopts the new id and keeps fetching at the old offset. It
 //! reports neither, and records do not carry the id. The consumer therefore requests the id periodically, and before
 //! it delivers the first records after an interruption of fetching.
+//!
+//! <https://github.com/confluentinc/librdkafka/issues/3255> reports the records that are missed otherwise.
 
 use std::{
     collections::BTreeMap,

@@ -3,6 +3,8 @@
 //! librdkafka forgets every broker that a metadata response does not list, and the bootstrap servers too. A
 //! broker that its controller has fenced, after a stall or a restart, does not list itself. If it lists no
 //! other broker either, the client has no address left and never connects again.
+//!
+//! The upstream report is <https://github.com/confluentinc/librdkafka/issues/5301>.
 
 use std::{ffi::CString, time::Duration};
 

@@ -1,4 +1,7 @@
 //! Error codes as plain numbers.
+//!
+//! rdkafka reads them as an enum, so a code that it does not know can crash the process. The upstream report
+//! is <https://github.com/fede1024/rust-rdkafka/issues/127>.
 
 use std::fmt;
 

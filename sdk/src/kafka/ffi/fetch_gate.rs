@@ -2,6 +2,8 @@
 //!
 //! With `queued.min.messages=1`, librdkafka does not fetch a partition while its queue holds anything. If the
 //! queue is forwarded, librdkafka looks at the destination instead.
+//!
+//! The upstream report about pauses is <https://github.com/confluentinc/librdkafka/issues/5343>.
 
 use std::{ptr, sync::Arc, task::Waker};
 

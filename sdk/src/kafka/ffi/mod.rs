@@ -8,7 +8,7 @@
 //!
 //! These hold for librdkafka 2.16 and rdkafka 0.39. Paths and tests are relative to `kafka` and
 //! `kafka::tests`. To try an upgrade, remove a workaround and run its test. `ffi/version.rs` names the tested
-//! release.
+//! release. Where an upstream report is known, the workaround's own module links it.
 //!
 //! - `ffi/sys.rs` and `ffi/code.rs` read error codes as numbers. Remove them when rdkafka can represent an
 //!   unknown code. Test: `unknown_codes`.
@@ -35,7 +35,7 @@
 //! - `ffi/kept_report.rs` and `producer/linger_thread.rs` suspend the linger. Remove them when `linger.ms`
 //!   can change on a running client. Test: `linger`.
 //! - `producer/widening` shares out the partitions among several clients. Remove it when a produce request
-//!   can have several partitions (librdkafka's issue 1700). Test: `./dev bench distance`.
+//!   can have several partitions. Test: `./dev bench distance`.
 //! - `producer/inferred_acks.rs` checks inferred acknowledgements. Remove it when librdkafka infers none from
 //!   a broker that may not know the producer. Test: `sequence_gap` in the target `long`.
 //! - `ffi/transmissions.rs` checks the status of failed records. Remove it when librdkafka doubts every

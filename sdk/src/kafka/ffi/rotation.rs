@@ -3,6 +3,8 @@
 //! An idempotent librdkafka producer has one batch in flight per partition, and its broker thread spins while the next one
 //! is ready. Its sticky partitioner causes that under load, because it stays on a random partition for a fixed time, however
 //! many batches that makes. It also reads the clock for every record.
+//!
+//! <https://github.com/confluentinc/librdkafka/pull/4989> proposes to allow more requests in flight.
 
 use std::time::{Duration, Instant};
 

@@ -4,6 +4,8 @@
 //! order only if that next batch is not stored first. The broker's thread therefore waits until the topic is
 //! paused. librdkafka can purge only all topics at once, so new blocks then wait outside of it until it has
 //! delivered the records of the other topics.
+//!
+//! <https://github.com/confluentinc/librdkafka/issues/488> describes how the whole batch fails.
 
 use std::{
     sync::{
