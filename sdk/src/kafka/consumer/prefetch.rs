@@ -1,5 +1,8 @@
 //! Collects the records of the member and of its backlog reader, and takes the steps that the [`Planner`]
 //! asks for.
+//!
+//! Records are copied out of librdkafka on arrival, because inside it their size is unknown and every pause
+//! discards them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -127,12 +130,16 @@ impl Prefetch {
     /// Returns the partitions that wait for a start offset, and whose commit this client has not read. Each
     /// is returned only once.
     pub(super) fn take_unread_commits(&mut self) -> Vec<i32> {
-        let waiting = self.partitions.iter_mut().filter(|(_, it)| it.records.position().is_none());
-        let unread = waiting.filter_map(|(number, it)| {
-            (it.progress == Progress::Stopped && !std::mem::replace(&mut it.has_read_commit, true))
-                .then_some(*number)
-        });
-        unread.collect()
+        let mut unread = Vec::new();
+        for (&number, partition) in &mut self.partitions {
+            let awaits_start =
+                partition.records.position().is_none() && partition.progress == Progress::Stopped;
+            if awaits_start && !partition.has_read_commit {
+                partition.has_read_commit = true;
+                unread.push(number);
+            }
+        }
+        unread
     }
 
     /// Returns the leader epoch with which an offset is committed.
@@ -185,8 +192,10 @@ impl Prefetch {
         into: &mut Vec<Records>,
     ) -> Result<(), FetchError> {
         let mut left = size.total;
+        // Starting behind the last poll's partition keeps the low numbers from filling every poll.
         for range in [self.last_polled.saturating_add(1)..=i32::MAX, i32::MIN..=self.last_polled] {
-            for (&number, partition) in self.partitions.range_mut(range).filter(|it| !it.1.is_paused) {
+            let unpaused = self.partitions.range_mut(range).filter(|(_, partition)| !partition.is_paused);
+            for (&number, partition) in unpaused {
                 if left == 0 {
                     return Ok(());
                 }
@@ -239,8 +248,9 @@ impl Prefetch {
     pub(super) fn fetch_states(&self, member: &Member) -> Vec<(i32, bool)> {
         let is_reader_interrupted = self.reader.as_ref().is_some_and(BacklogReader::is_interrupted);
         let is_fetching = |number| {
-            self.watermarks(member, number).is_some()
-                && !(is_reader_interrupted && self.fetcher.is_parked(number))
+            // Watermarks stay known after the reader has lost its connection.
+            let awaits_reader = is_reader_interrupted && self.fetcher.is_parked(number);
+            self.watermarks(member, number).is_some() && !awaits_reader
         };
         self.partitions.keys().map(|number| (*number, is_fetching(*number))).collect()
     }
@@ -263,7 +273,8 @@ impl Prefetch {
 
     /// See [`ConsumerClient::fetch_obstacle`](crate::engine::ConsumerClient::fetch_obstacle).
     pub(super) fn obstacle(&self, number: i32) -> Option<FetchObstacle> {
-        let is_throttled = self.readers.log.throttled_until().is_some_and(|it| it.elapsed() < THROTTLE_GAP);
+        let is_throttled =
+            self.readers.log.throttled_until().is_some_and(|until| until.elapsed() < THROTTLE_GAP);
         match self.logs.obstacle(number) {
             None if is_throttled => Some(FetchObstacle::Quota),
             // A broker reads no request of a throttled client.
@@ -372,7 +383,8 @@ impl Prefetch {
     }
 
     fn give_up_late_validations(&mut self, member: &Member, now: Instant) {
-        for (&number, partition) in self.partitions.iter_mut().filter(|it| !self.fetcher.is_parked(*it.0)) {
+        let on_member = self.partitions.iter_mut().filter(|(number, _)| !self.fetcher.is_parked(**number));
+        for (&number, partition) in on_member {
             if let Continuity::Validating(since) = partition.continuity
                 && now >= since + OLD_BROKERS_VALIDATION_TIMEOUT
                 && let Some(position) = partition.records.position()

@@ -7,10 +7,13 @@ use std::ops::AddAssign;
 
 /// The fetch size at which a broker returns one whole batch of one partition for each request.
 pub(super) const SINGLE_BATCH: usize = 1;
-/// The number of batches in a fetch at which the discarded one matters little.
+/// The number of batches in a fetch at which the discarded one matters little. With eight, it was up to an
+/// eighth of the traffic.
 const WANTED_BATCHES: usize = 12;
-/// The reader is replaced when its fetches have fewer batches than this.
+/// The reader is replaced when its fetches have fewer batches than this. A reader of four to six batches
+/// wasted up to a quarter of its traffic.
 const MIN_BATCHES: usize = 8;
+/// Each turn costs a round trip, so it takes this much however many partitions share the pool.
 const MIN_TURN: usize = 32 << 10;
 /// A turn can be a few times smaller than expected by chance, because the estimates follow the largest ones.
 const SMALL_TURN_FACTOR: usize = 8;
@@ -20,6 +23,26 @@ const CLIENT_OVERHEAD: usize = 400;
 const PERCENT: usize = 100;
 /// The expansion that is assumed until one has been measured.
 const ASSUMED_EXPANSION: usize = 12 * PERCENT;
+/// A reader is replaced if the best fetch size is below its own divided by the first of these, or reaches its
+/// own multiplied by the second. Each replacement costs new connections, and the estimates change constantly.
+const SHRINK_TOLERANCE: usize = 2;
+const GROWTH_TOLERANCE: usize = 3;
+/// A turn takes one part in this many of a partition's part of the pool, so that the next one can begin
+/// before it is handled.
+const TURNS_PER_PARTITION: usize = 2;
+/// To cover enough batches, a turn may take one part in this many of the pool. Slow handlers hold a turn's
+/// memory for long, while the other partitions wait for it.
+const SLOW_TURNS_PER_POOL: usize = 96;
+/// The same for fast handlers, which finish a long turn quickly.
+const FAST_TURNS_PER_POOL: usize = 8;
+/// On arrival, a turn takes at most one part in this many of the pool, including [`CLIENT_OVERHEAD`].
+const PEAKS_PER_POOL: usize = 2;
+/// A response to the reader takes at most one part in this many of the pool before decompression.
+const RESPONSES_PER_POOL: usize = 6;
+const MIN_RESPONSE_LIMIT: usize = 64 << 10;
+const MAX_RESPONSE_LIMIT: usize = 16 << 20;
+/// A lower sample has the weight of one in this many in an estimate.
+const DECAY_DIVISOR: usize = 8;
 
 /// The records of one fetch.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -66,6 +89,15 @@ impl FetchSizer {
         self.record = fetched.bytes / fetched.records.max(1);
     }
 
+    /// Learns the compression from a fetch, if it shows any. `has_more` says that the log continues.
+    pub(super) fn observe_compression(&mut self, fetched: Fetched, fetch_size: usize, has_more: bool) {
+        // A fetch that has reached the end of a log still shows that the compression is at least this high.
+        let exceeds_estimate = fetched.bytes > self.kept_bytes(fetch_size);
+        if has_more || exceeds_estimate {
+            self.observe_full(fetched, fetch_size);
+        }
+    }
+
     /// Learns the compression from a fetch that `fetch_size` has cut short.
     pub(super) fn observe_full(&mut self, fetched: Fetched, fetch_size: usize) {
         let measured = (fetched.bytes.saturating_mul(PERCENT) / fetch_size).max(PERCENT);
@@ -107,17 +139,21 @@ impl FetchSizer {
         let size = self.turn_size(demand);
         // Fast handlers get fetches of few batches only if a new reader would not cover enough either.
         let may_cover_few = demand.is_fast && !self.covers(size, WANTED_BATCHES - 1);
-        (current / 2..current.saturating_mul(3)).contains(&size)
-            && (may_cover_few || self.covers(current, MIN_BATCHES))
+        let tolerated = current / SHRINK_TOLERANCE..current.saturating_mul(GROWTH_TOLERANCE);
+        let wastes_little = self.covers(current, MIN_BATCHES);
+        tolerated.contains(&size) && (wastes_little || may_cover_few)
     }
 
-    /// A turn takes half of a partition's share, so that the next one can begin before it is handled. It
-    /// takes more to cover enough batches, and much more if handlers finish a long turn quickly.
+    /// Returns the fetch size whose records take the memory that a turn should have.
     fn turn_size(&self, Demand { pool, partitions, is_fast }: Demand) -> usize {
-        let for_batches = self.batch.saturating_mul(WANTED_BATCHES).min(pool / if is_fast { 8 } else { 96 });
-        let largest = (pool / 2 / (self.record + CLIENT_OVERHEAD)).saturating_mul(self.record);
-        let turn = (pool / partitions.max(1) / 2).max(for_batches).min(largest).max(MIN_TURN);
-        (turn.saturating_mul(PERCENT) / self.expansion()).clamp(SINGLE_BATCH + 1, max_response(pool))
+        let fair = pool / partitions.max(1) / TURNS_PER_PARTITION;
+        let turns_per_pool = if is_fast { FAST_TURNS_PER_POOL } else { SLOW_TURNS_PER_POOL };
+        let for_batches = self.batch.saturating_mul(WANTED_BATCHES).min(pool / turns_per_pool);
+        let most_records = pool / PEAKS_PER_POOL / (self.record + CLIENT_OVERHEAD);
+        let largest = most_records.saturating_mul(self.record);
+        let turn = fair.max(for_batches).min(largest).max(MIN_TURN);
+        let compressed = turn.saturating_mul(PERCENT) / self.expansion();
+        compressed.clamp(SINGLE_BATCH + 1, max_response(pool))
     }
 
     fn covers(&self, fetch_size: usize, batches: usize) -> bool {
@@ -131,12 +167,12 @@ impl FetchSizer {
 
 /// Returns the limit of a response to the reader. It bounds the harm of a sudden rise in compression.
 pub(super) fn max_response(pool: usize) -> usize {
-    (pool / 6).clamp(64 << 10, 16 << 20)
+    (pool / RESPONSES_PER_POOL).clamp(MIN_RESPONSE_LIMIT, MAX_RESPONSE_LIMIT)
 }
 
 /// Rises at once and falls slowly, because a low estimate costs memory.
 fn follow(estimate: usize, sample: usize) -> usize {
-    sample.max(estimate - estimate / 8 + sample / 8)
+    sample.max(estimate - estimate / DECAY_DIVISOR + sample / DECAY_DIVISOR)
 }
 
 #[cfg(test)]

@@ -4,6 +4,21 @@ use std::collections::BTreeMap;
 
 use super::Fetched;
 
+/// The shares add up to one part in this many of the planned memory. The rest can be borrowed, so that a turn
+/// can be larger than a share.
+const SHARES_DIVISOR: usize = 2;
+/// Turns begin until this many quarters of the planned memory are in use. The rest is left for the partitions
+/// that keep up, whose fetches reserve nothing.
+const POOL_QUARTERS: usize = 3;
+/// Partitions are parked for memory only above one part in this many of the planned memory. Parking discards
+/// a response, which is not worth it while most of the memory is free.
+const UNSHARED_DIVISOR: usize = 4;
+/// Discards free one part in this many of the planned memory, which is enough for several ordinary turns.
+/// With less, each of those turns would need another discard.
+const RECLAIMED_DIVISOR: usize = 8;
+/// The records in memory count as few up to one part in this many of the planned memory.
+const FEW_RECORDS_DIVISOR: usize = 8;
+
 /// The memory that one client may use for records that it has fetched and not returned from a poll.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
@@ -78,37 +93,40 @@ impl Ledger {
         }
     }
 
-    /// Returns what a partition may keep however long it stalls. All shares add up to half of the memory.
+    /// Returns what a partition may keep however long it stalls.
     pub(super) fn share(&self) -> usize {
-        self.limits.planned / 2 / self.partitions.len().max(1)
+        self.limits.planned / SHARES_DIVISOR / self.partitions.len().max(1)
     }
 
-    /// Returns the use up to which turns begin. The rest is left for the partitions that keep up.
+    /// Returns the use up to which turns begin.
     pub(super) fn pool(&self) -> usize {
-        self.limits.planned / 4 * 3
+        self.limits.planned / 4 * POOL_QUARTERS
     }
 
     /// Returns the use above which the member fetches no more than each partition's share.
     pub(super) fn unshared(&self) -> usize {
-        self.limits.planned / 4
+        self.limits.planned / UNSHARED_DIVISOR
     }
 
     /// Returns whether a partition may begin a turn beyond its share. A turn that is likely to exceed the
     /// budget would only displace other records, so it waits until those are few, or its worker is idle.
     pub(super) fn may_lend_to(&self, state: Partition) -> bool {
         let fits = self.bytes.saturating_add(state.last_fetch) <= self.limits.maximum;
-        self.bytes <= self.pool() && (fits || state.is_awaited || self.bytes <= self.unshared() / 2)
+        let displaces_few = self.bytes <= self.limits.planned / FEW_RECORDS_DIVISOR;
+        let has_pool_room = self.bytes <= self.pool();
+        has_pool_room && (fits || displaces_few || state.is_awaited)
     }
 
     /// Returns whether a partition is within its share, and one fetch of the member fits into the budget.
     pub(super) fn has_room_on_member(&self, partition: i32) -> bool {
-        self.partitions.get(&partition).is_some_and(|state| state.bytes <= self.share())
-            && self.bytes + self.member_fetch_size <= self.limits.maximum
+        let is_within_share =
+            self.partitions.get(&partition).is_some_and(|state| state.bytes <= self.share());
+        is_within_share && self.bytes + self.member_fetch_size <= self.limits.maximum
     }
 
-    /// Returns the room that discards make in the pool. It is enough for several ordinary turns.
+    /// Returns the room that discards make in the pool.
     pub(super) fn reclaimed_room(&self) -> usize {
-        self.limits.planned / 8
+        self.limits.planned / RECLAIMED_DIVISOR
     }
 
     pub(super) fn is_over_budget(&self) -> bool {

@@ -4,7 +4,8 @@
 //! few partitions of a wide backlog fill the memory while the others wait. A consumer therefore has up to two
 //! clients. The group's *member* fetches continuously for the partitions that keep up. It *parks* a partition
 //! that falls behind, and a *backlog reader* then fetches for that partition in *turns* of one request each,
-//! with a fetch size that fits the backlog.
+//! with a fetch size that fits the backlog. No fixed size would do: 1 MiB of compressed records lets three
+//! partitions fill the memory, and 64 KiB limits a partition to 3 MB/s at a round trip of 20 ms.
 //!
 //! One rule decides who waits for memory: *a partition owns its share, and only borrows the rest.*
 //!
@@ -39,10 +40,21 @@ const BACKLOG_FETCHES: usize = 32;
 /// Few huge batches fit into the budget, so their partitions would displace each other as fast as the network
 /// allows. One of them takes back memory at most this often.
 const HUGE_TURN_INTERVAL: Duration = Duration::from_secs(2);
+/// The member's responses from all brokers take one part in this many of the budget before decompression.
+const MEMBER_FETCHES_PER_BUDGET: usize = 16;
+/// A single broker gets the fetch size of two, so that one response never takes that whole part.
+const MIN_BROKERS: usize = 2;
+/// A partition gets one fetch in a round trip, so even this size limits it to 3 MB/s at 20 ms.
+const MIN_MEMBER_FETCH: usize = 64 << 10;
+const MAX_MEMBER_FETCH: usize = 4 << 20;
+/// A review visits every partition, so it waits until the member has received one part in this many of the
+/// planned memory.
+const REVIEWS_PER_BUDGET: usize = 64;
 
 /// Returns the member's fetch size. Every broker can respond at once, with records that are compressed.
 pub fn member_fetch_size(budget: usize, brokers: usize) -> usize {
-    (budget / 16 / brokers.max(2)).clamp(64 << 10, 4 << 20)
+    let per_broker = budget / MEMBER_FETCHES_PER_BUDGET / brokers.max(MIN_BROKERS);
+    per_broker.clamp(MIN_MEMBER_FETCH, MAX_MEMBER_FETCH)
 }
 
 /// A step that the driver must take.
@@ -140,10 +152,7 @@ impl Planner {
             return;
         }
         self.turns.sizer.observe(fetched);
-        // A fetch that has reached the end of a log still shows that the compression is at least this high.
-        if has_more || fetched.bytes > self.turns.sizer.kept_bytes(self.ledger.member_fetch_size) {
-            self.turns.sizer.observe_full(fetched, self.ledger.member_fetch_size);
-        }
+        self.turns.sizer.observe_compression(fetched, self.ledger.member_fetch_size, has_more);
         if has_more {
             self.pace.observe(fetched.bytes, self.ledger.bytes + self.queued);
         } else {
@@ -163,15 +172,14 @@ impl Planner {
             state.lag = lag.saturating_mul(state.record_size);
         });
         self.turns.sizer.observe(fetched);
-        if let Some(size) =
-            fetch_size.filter(|it| lag > 0 || fetched.bytes > self.turns.sizer.kept_bytes(*it))
-        {
-            self.turns.sizer.observe_full(fetched, size);
+        let has_more = lag > 0;
+        if let Some(size) = fetch_size {
+            self.turns.sizer.observe_compression(fetched, size, has_more);
         }
         self.pace.observe(fetched.bytes, self.ledger.bytes + self.queued);
         self.turns.enqueue(partition);
         let is_too_small =
-            lag > 0 && fetch_size.is_some_and(|size| self.turns.sizer.is_too_small(fetched, size));
+            has_more && fetch_size.is_some_and(|size| self.turns.sizer.is_too_small(fetched, size));
         if is_too_small && self.ledger.has_room_on_member(partition) {
             // With so little for each round trip, the partition could fall behind its producers for good.
             self.hand_to_member(partition);
@@ -226,11 +234,16 @@ impl Planner {
                 let state = self.ledger.partitions.get(partition)?;
                 let ticket = self.turns.ticket(*partition)?;
                 let is_huge = state.last_fetch > self.ledger.reclaimed_room();
-                let is_due = state.is_starving() && !state.is_awaited && (admits_huge || !is_huge);
+                // A partition that is awaited already has its claim to the memory.
+                let needs_memory = state.is_starving() && !state.is_awaited;
+                let may_reclaim = admits_huge || !is_huge;
+                let is_due = needs_memory && may_reclaim;
                 is_due.then_some((ticket, *partition, is_huge))
             };
             if let Some((_, partition, is_huge)) = partitions.iter().filter_map(place).min() {
-                self.huge_turn_at = is_huge.then_some(now).or(self.huge_turn_at);
+                if is_huge {
+                    self.huge_turn_at = Some(now);
+                }
                 self.ledger.update(partition, |state| state.is_awaited = true);
             }
         }
@@ -238,7 +251,8 @@ impl Planner {
 
     /// Returns whether the member has received enough for a [`review`](Self::review).
     pub fn is_review_due(&self) -> bool {
-        self.unreviewed.bytes > self.ledger.limits.planned / 64 || self.ledger.is_over_budget()
+        self.unreviewed.bytes > self.ledger.limits.planned / REVIEWS_PER_BUDGET
+            || self.ledger.is_over_budget()
     }
 
     /// Parks the partitions that have fallen behind. `lag` returns the number of offsets that a partition has
@@ -246,11 +260,15 @@ impl Planner {
     pub fn review(&mut self, lag: impl Fn(i32) -> Option<usize>) {
         let recent = std::mem::take(&mut self.unreviewed);
         let mut on_member = Vec::new();
-        for (&partition, state) in self.ledger.partitions.iter_mut().filter(|it| !self.turns.contains(*it.0))
-        {
+        for (&partition, state) in &mut self.ledger.partitions {
+            if self.turns.contains(partition) {
+                continue;
+            }
             let Some(offsets) = lag(partition) else { continue };
-            let record_size = Some(state.record_size).filter(|size| *size > 0);
-            state.lag = offsets.saturating_mul(record_size.unwrap_or(recent.bytes / recent.records.max(1)));
+            // A partition that has received nothing yet is assumed to have records like the others.
+            let recent_size = recent.bytes / recent.records.max(1);
+            let record_size = if state.record_size > 0 { state.record_size } else { recent_size };
+            state.lag = offsets.saturating_mul(record_size);
             on_member.push((partition, *state));
         }
         let lag_of = |state: &Partition| state.unpolled() - state.bytes;
@@ -258,17 +276,23 @@ impl Planner {
         let has_backlog = total_lag > self.ledger.member_fetch_size.saturating_mul(BACKLOG_FETCHES);
         let is_short_of_memory = self.ledger.bytes > self.ledger.unshared();
         if is_short_of_memory && self.turns.is_empty() {
+            // Records have piled up on the member, so the handlers no longer count as fast.
             self.pace = Pace::default();
         }
+        // Larger fetches help only if the fetches limit the consumer, and only a reader can make them.
         let wants_larger_fetches = has_backlog && self.pace.is_fast && !self.turns.is_bypassed();
         on_member.retain(|(_, state)| {
-            let keeps_up = state.unpolled() <= self.ledger.share();
+            // Within its share, a partition takes no memory that another one owns.
+            let is_behind = state.unpolled() > self.ledger.share();
+            // The member would go on fetching for it, and leave no memory for the partitions that keep up.
             let would_borrow_more = state.is_paused || (has_backlog && lag_of(state) > 0);
-            let gains_by_turns = wants_larger_fetches && lag_of(state) > self.ledger.member_fetch_size;
+            let hoards_memory = is_behind && is_short_of_memory && would_borrow_more;
+            // A lag that one fetch of the member covers gains nothing from a larger fetch.
+            let needs_several_fetches = lag_of(state) > self.ledger.member_fetch_size;
+            let gains_by_turns = is_behind && wants_larger_fetches && needs_several_fetches;
             // The target of a migration must leave the memory to the source until it is polled.
             let has_enough_to_start = !state.is_in_use() && state.bytes >= self.ledger.member_fetch_size;
-            has_enough_to_start
-                || (!keeps_up && ((is_short_of_memory && would_borrow_more) || gains_by_turns))
+            hoards_memory || gains_by_turns || has_enough_to_start
         });
         self.park(on_member.into_iter().map(|(partition, _)| partition).collect());
         if self.ledger.is_over_budget() {
@@ -281,11 +305,14 @@ impl Planner {
         self.ledger.limits = limits;
         self.turns.handle_timeouts(now, &mut self.ledger);
         self.turns.return_caught_up(&self.ledger);
-        if self.ledger.bytes > self.ledger.pool() && self.turns.is_any_awaited(&self.ledger) {
+        // No turn can borrow from a full pool, so an idle worker would wait for the other workers' handlers.
+        let is_pool_full = self.ledger.bytes > self.ledger.pool();
+        if is_pool_full && self.turns.is_any_awaited(&self.ledger) {
             self.reclaim();
         }
         self.turns.begin(now, &self.ledger, self.pace.is_fast);
-        if !self.turns.is_empty() && !self.turns.is_running() {
+        let are_all_turns_waiting = !self.turns.is_empty() && !self.turns.is_running();
+        if are_all_turns_waiting {
             self.pace.interrupt();
         }
     }

@@ -2,6 +2,9 @@
 
 /// The number of consecutive fetches over which the two are compared.
 const WINDOW: usize = 16;
+/// Handlers are fast if they leave less than one part in this many of the fetched bytes unhandled. Records
+/// arrive in whole fetches, so even fast handlers leave some.
+const UNHANDLED_DIVISOR: usize = 4;
 
 /// Compares the growth of the unhandled records with the bytes fetched.
 #[derive(Debug, Default)]
@@ -28,7 +31,8 @@ impl Pace {
         window.fetched += bytes;
         window.fetches += 1;
         if window.fetches == WINDOW {
-            self.is_fast |= unhandled.saturating_sub(window.unhandled_at_start) < window.fetched / 4;
+            let growth = unhandled.saturating_sub(window.unhandled_at_start);
+            self.is_fast |= growth < window.fetched / UNHANDLED_DIVISOR;
             self.window = None;
         }
     }

@@ -25,6 +25,12 @@ const REPLACEMENT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Du
 const MAX_SINGLE_TURNS: usize = 8;
 /// An older turn does not count towards [`MAX_SINGLE_TURNS`], because its broker may be down.
 const OVERDUE: Duration = Duration::from_millis(500);
+/// A partition returns to the member when it needs at most one part in this many of its share. At the limit
+/// it would soon be parked again, which discards a response.
+const CAUGHT_UP_DIVISOR: usize = 2;
+/// A response to the reader is limited to this many of the member's fetches, whose size allows for the number
+/// of brokers that can respond at once.
+const MEMBER_FETCHES_PER_RESPONSE: usize = 4;
 
 #[derive(Debug, Clone, Copy)]
 struct Reader {
@@ -77,12 +83,14 @@ impl Turns {
     }
 
     pub(super) fn is_any_awaited(&self, ledger: &Ledger) -> bool {
-        self.waiting.keys().map(|it| ledger.partitions[it]).any(|it| it.is_awaited && it.is_starving())
+        let mut states = self.waiting.keys().map(|partition| ledger.partitions[partition]);
+        states.any(|state| state.is_awaited && state.is_starving())
     }
 
     /// Returns the memory that the running turns are expected to take.
     pub(super) fn reserved(&self) -> usize {
-        self.reader.map_or(0, |it| self.sizer.peak_bytes(it.fetch_size).saturating_mul(self.running.len()))
+        let per_turn = self.reader.map_or(0, |reader| self.sizer.peak_bytes(reader.fetch_size));
+        per_turn.saturating_mul(self.running.len())
     }
 
     /// Ends a partition's turn if it has one, and puts the partition behind all that wait.
@@ -106,7 +114,8 @@ impl Turns {
 
     /// Closes the reader. The partitions of its running turns get the next ones.
     pub(super) fn close_reader(&mut self) {
-        self.waiting.extend(std::mem::take(&mut self.running).into_keys().map(|it| (it, 0)));
+        let interrupted = std::mem::take(&mut self.running).into_keys();
+        self.waiting.extend(interrupted.map(|partition| (partition, 0)));
         if self.reader.take().is_some() {
             self.actions.push_back(Action::CloseReader);
         }
@@ -133,11 +142,15 @@ impl Turns {
         let Some(reader) = self.reader else { return };
         let has_failed = |since: Instant| {
             let since = self.throttled_until.map_or(since, |until| since.max(until));
-            now >= (since.max(reader.received_at.unwrap_or(since)) + SILENCE_TIMEOUT)
-                .min(since + TURN_TIMEOUT)
+            // While other turns get responses, this one may only be waiting behind them.
+            let silent_since = reader.received_at.map_or(since, |at| since.max(at));
+            now >= silent_since + SILENCE_TIMEOUT || now >= since + TURN_TIMEOUT
         };
-        let failed: Vec<i32> = self.running.iter().filter(|it| has_failed(*it.1)).map(|it| *it.0).collect();
-        if !failed.is_empty() && reader.received_at.is_none_or(|at| now >= at + SILENCE_TIMEOUT) {
+        let overdue = self.running.iter().filter(|(_, since)| has_failed(**since));
+        let failed: Vec<i32> = overdue.map(|(partition, _)| *partition).collect();
+        // If only the reader's connections fail, each further turn would wait for its own timeout.
+        let is_silent = reader.received_at.is_none_or(|at| now >= at + SILENCE_TIMEOUT);
+        if !failed.is_empty() && is_silent {
             self.actions.push_back(Action::ReportSilence);
             self.bypass_reader(now);
         } else if now >= reader.used_at + IDLE_TIMEOUT {
@@ -150,12 +163,13 @@ impl Turns {
         self.return_to_member(failed);
     }
 
-    /// Returns the partitions that keep up again to the member. They must be well within their share, because
-    /// parking one again would discard a response.
+    /// Returns the partitions that keep up again to the member.
     pub(super) fn return_caught_up(&mut self, ledger: &Ledger) {
         let keeps_up = |partition: &i32| {
             let state = ledger.partitions[partition];
-            state.bytes.saturating_add(state.lag) <= ledger.share() / 2 && state.is_in_use()
+            let needs_little = state.bytes.saturating_add(state.lag) <= ledger.share() / CAUGHT_UP_DIVISOR;
+            // The member would fetch for the target of a migration before that is polled.
+            needs_little && state.is_in_use()
         };
         self.return_to_member(self.waiting.keys().copied().filter(keeps_up).collect());
     }
@@ -166,10 +180,12 @@ impl Turns {
         if self.waiting.is_empty() {
             return;
         }
-        let behind = self.waiting.keys().filter(|it| ledger.partitions[*it].lag > 0).count();
+        let behind = self.waiting.keys().filter(|partition| ledger.partitions[*partition].lag > 0).count();
         let demand = Demand { pool, partitions: (behind + self.running.len()).max(1), is_fast };
-        let kept =
-            self.reader.filter(|it| now < it.replaceable_at || self.sizer.suits(it.fetch_size, demand));
+        let kept = self.reader.filter(|reader| {
+            let is_too_new_to_replace = now < reader.replaceable_at;
+            is_too_new_to_replace || self.sizer.suits(reader.fetch_size, demand)
+        });
         // Closing the reader during a turn would discard a response.
         if kept.is_none() && self.running.values().any(|since| now < *since + OVERDUE) {
             return;
@@ -180,6 +196,7 @@ impl Turns {
         if count == 0 {
             return;
         }
+        // Below this level, one more turn fits into a partition's part of the pool.
         let refill_at = (pool / demand.partitions).checked_sub(self.sizer.kept_bytes(fetch_size));
         let next = self.next_in_line(ledger, count, refill_at);
         if next.is_empty() || self.is_bypassed() {
@@ -216,8 +233,10 @@ impl Turns {
             let state = ledger.partitions[partition];
             let may_prefetch = state.lag > 0 && state.is_in_use() && !state.was_discarded;
             let is_low = may_prefetch && Some(state.bytes) <= refill_at;
+            let needs_records = state.is_starving() || is_low;
+            // Without an earlier fetch, the size of the turn is unknown, and it may have to borrow.
             let fits_share = state.last_fetch > 0 && state.bytes + state.last_fetch <= ledger.share();
-            let is_due = (state.is_starving() || is_low) && (fits_share || ledger.may_lend_to(state));
+            let is_due = needs_records && (fits_share || ledger.may_lend_to(state));
             is_due.then_some((!state.is_awaited, !state.is_starving(), *ticket, *partition))
         };
         let mut line: Vec<_> = self.waiting.iter().filter_map(rank).collect();
@@ -228,8 +247,8 @@ impl Turns {
     fn open_reader(&mut self, now: Instant, fetch_size: usize, ledger: &Ledger) -> Reader {
         self.close_reader();
         self.replacements = self.replacements.saturating_add(1);
-        // The member's fetch size allows for the number of brokers that can respond at once.
-        let limit = max_response(ledger.pool()).min(ledger.member_fetch_size.saturating_mul(4));
+        let for_brokers = ledger.member_fetch_size.saturating_mul(MEMBER_FETCHES_PER_RESPONSE);
+        let limit = max_response(ledger.pool()).min(for_brokers);
         self.actions.push_back(Action::OpenReader { fetch_size, response_size: limit.max(fetch_size) });
         let replaceable_at = now + REPLACEMENT_BACKOFF.delay(self.replacements, 0);
         Reader { fetch_size, received_at: None, used_at: now, replaceable_at }
