@@ -45,7 +45,9 @@ impl TopicCopy<'_> {
     pub(super) async fn read(self, mut groups: Vec<&PlainGroup>) -> Readings {
         // A dead cluster costs this one timeout, however many groups there are.
         let topic = self.describe().await;
-        if topic == Ok(None) || (topic.is_err() && self.is_unregistered().await) {
+        let is_deleted = topic == Ok(None);
+        let is_cluster_gone = topic.is_err() && self.is_unregistered().await;
+        if is_deleted || is_cluster_gone {
             groups.retain(|group| group.on(self.cluster).is_none_or(|it| it.backlog == Backlog::Open));
         }
         let read = async {
@@ -200,8 +202,10 @@ pub(in crate::migration) fn other_topics(
     found: &BrokerGroup,
 ) -> BTreeSet<String> {
     let mut topics = consumed_topics(found);
-    topics
-        .retain(|it| it != topic.as_str() && !group.topics.contains(it) && !is_internal_to(&group.name, it));
+    topics.retain(|other| {
+        let is_known = other == topic.as_str() || group.topics.contains(other);
+        !is_known && !is_internal_to(&group.name, other)
+    });
     topics
 }
 

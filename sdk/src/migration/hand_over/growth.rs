@@ -44,10 +44,11 @@ impl Inquiry<'_> {
         let Ok(registered) = GroupName::new(name) else { return Ok(false) };
         let may_be_java = !scan.has_bare_offsets && !group.has_commit_by(topic, Committer::Sdk);
         let entry = entry(self.shared, &registered).await?;
-        Ok(may_be_java
-            && entry.is_some_and(|it| {
-                it.format() == Format::Properties && it.consume_from != ConsumeFrom::Earliest
-            }))
+        // Those consumers cannot read a JSON entry.
+        let lets_java_skip = entry.is_some_and(|entry| {
+            entry.format() == Format::Properties && entry.consume_from != ConsumeFrom::Earliest
+        });
+        Ok(may_be_java && lets_java_skip)
     }
 
     /// Stores the groups that need offsets after a growth, together with those that an earlier one still

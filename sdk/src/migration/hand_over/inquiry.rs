@@ -126,11 +126,11 @@ impl<'a> Inquiry<'a> {
         self.read_brokers(&mut groups).await;
         join_all(groups.iter_mut().map(|it| self.conclude(it)).collect::<Vec<_>>()).await;
         let is_migrating = route.is_leaving || route.closing.is_some();
-        for it in &mut groups {
+        for tracked in &mut groups {
             // A coordinator needs the dismissal for as long as it could wait for the group's entry.
-            let is_needed = it.group.is_dismissed && is_migrating;
-            let has_vanished = it.group.has_vanished(&it.copies) && !is_needed;
-            it.is_obsolete = has_vanished || self.now_reads_registry(it, &bindings).await?;
+            let is_needed = tracked.group.is_dismissed && is_migrating;
+            let has_vanished = tracked.group.has_vanished(&tracked.copies) && !is_needed;
+            tracked.is_obsolete = has_vanished || self.now_reads_registry(tracked, &bindings).await?;
         }
         Ok(groups)
     }
@@ -172,8 +172,9 @@ impl<'a> Inquiry<'a> {
                     }
                     groups.push(tracked);
                 }
-                let tracked =
-                    groups.iter_mut().find(|it| it.group.name == *name && it.group.runs_on == *cluster);
+                let tracked = groups
+                    .iter_mut()
+                    .find(|Tracked { group, .. }| group.name == *name && group.runs_on == *cluster);
                 let Some(Tracked { group, .. }) = tracked else { continue };
                 group.has_streams_protocol = scan.unlisted.contains(name);
                 // The preflight reports a failure, and the next search repeats the request.
@@ -228,13 +229,14 @@ impl<'a> Inquiry<'a> {
         let is_absent = |(cluster, scan): &(ClusterName, Arc<GroupScan>)| {
             *cluster == route.home && scan.unknown.is_empty() && !scan.groups.contains_key(&group.name)
         };
-        self.reads_settled
-            || route.is_leaving
-            || stored.is_none()
-            || group.is_dismissed
-            || !group.is_settled()
-            || group.can_return()
-            || self.scans.iter().any(is_absent)
+        // A migration that has yet to cut over needs every group's position for its start offsets.
+        let needs_all_groups = self.reads_settled || route.is_leaving;
+        let is_new = stored.is_none();
+        // Only the brokers show that a group has followed, has gone back, or runs again after its dismissal.
+        let may_change_state = !group.is_settled() || group.can_return() || group.is_dismissed;
+        // A group is forgotten only after its coordinator has confirmed that it is gone.
+        let may_have_vanished = self.scans.iter().any(is_absent);
+        needs_all_groups || is_new || may_change_state || may_have_vanished
     }
 
     async fn conclude(&self, Tracked { group, copies, route, stored, is_worse, .. }: &mut Tracked) {

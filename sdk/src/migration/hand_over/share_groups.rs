@@ -75,11 +75,12 @@ impl Inquiry<'_> {
     /// Takes in a scan that does not have the group among its share groups.
     async fn note_absence(&self, tracked: &mut TrackedShare, cluster: &ClusterName, scan: &GroupScan) {
         let TrackedShare { group, route, is_obsolete, .. } = tracked;
+        let was_listed_here = group.is_on_home() && *cluster == route.home;
+        let is_scan_complete = scan.unknown.is_empty();
         if let Some(found) = scan.groups.get(&group.name) {
             // A share group has no consumer offsets, so this is a streams group that has committed since.
             *is_obsolete |= *cluster == group.found_on && !found.offsets.is_empty();
-        } else if group.is_on_home() && *cluster == route.home && !route.is_leaving && scan.unknown.is_empty()
-        {
+        } else if was_listed_here && is_scan_complete && !route.is_leaving {
             // A list lacks the groups whose coordinator is down, without any error.
             if self.shared.clusters.group(cluster, &group.name).await.is_ok() {
                 group.gone_from_home();

@@ -81,7 +81,9 @@ impl Inquiry<'_> {
     ) -> Result<Vec<HandOver>, MigrationError> {
         let mut states = Vec::new();
         for tracked in groups {
-            if !tracked.group.is_dismissed && (tracked.route.is_leaving || !tracked.group.former.is_empty()) {
+            // A group whose topic has never left it, and is not about to, has no hand-over to report.
+            let has_hand_over = tracked.route.is_leaving || !tracked.group.former.is_empty();
+            if has_hand_over && !tracked.group.is_dismissed {
                 states.push(Box::pin(self.state_of(tracked)).await?);
             }
         }

@@ -91,11 +91,11 @@ impl Inquiry<'_> {
                 continue;
             }
             let has_had_members =
-                described.get(&cluster).is_some_and(|it| !it.is_simple && !it.offsets.is_empty());
-            if self.commit_due(&name, position, copy, &route, !has_had_members).await?
-                && has_had_members
-                && copy.offset_retention_ms.is_some()
-            {
+                described.get(&cluster).is_some_and(|found| !found.is_simple && !found.offsets.is_empty());
+            let has_committed = self.commit_due(&name, position, copy, &route, !has_had_members).await?;
+            // A commit does not restart the retention of a group that has had members.
+            let expires_regardless = has_had_members && copy.offset_retention_ms.is_some();
+            if has_committed && expires_regardless {
                 to_join.push((cluster, copy.logs.len()));
             }
         }
@@ -121,11 +121,13 @@ impl Inquiry<'_> {
     ) -> Result<bool, MigrationError> {
         let Self { shared, topic, .. } = *self;
         let now_ms = shared.now().unix_ms;
-        let renew_before_ms = copy
-            .offset_retention_ms
-            .map_or(0, |kept_ms| now_ms.saturating_sub(RENEWAL_MS.min(kept_ms / RENEWALS_PER_RETENTION)));
+        let renew_before_ms = copy.offset_retention_ms.map_or(0, |kept_ms| {
+            let max_age_ms = RENEWAL_MS.min(kept_ms / RENEWALS_PER_RETENTION);
+            now_ms.saturating_sub(max_age_ms)
+        });
         let due = position.due_commits(copy, renew_before_ms);
-        if due.is_empty() && !(is_simple && position.needs_renewal(copy, renew_before_ms)) {
+        let renews_own = is_simple && position.needs_renewal(copy, renew_before_ms);
+        if due.is_empty() && !renews_own {
             return Ok(false);
         }
         // Brokers have no compare-and-set, so the route is checked just before the request.
@@ -133,7 +135,7 @@ impl Inquiry<'_> {
             return Err(RegistryError::Conflict { path: PlainGroup::path(topic, group.as_str()) }.into());
         }
         let mut starts = start_commits(&position.next, Some(&StartTag::of_plain_group()));
-        starts.retain(|it| usize::try_from(it.partition).is_ok_and(|at| due.contains_key(&at)));
+        starts.retain(|start| usize::try_from(start.partition).is_ok_and(|at| due.contains_key(&at)));
         match self.commit(&position.cluster, group, copy, starts).await {
             Ok(false) => return Ok(false),
             Ok(true) if due.is_empty() => position.renewed(now_ms),
@@ -160,12 +162,13 @@ impl Inquiry<'_> {
     ) -> Result<bool, EngineError> {
         let read = copy.commits.clone();
         let choose = move |current: Vec<CommittedOffset>| {
-            let is_known = |it: &CommittedOffset| {
-                let before = usize::try_from(it.partition).ok().and_then(|at| read.get(at)?.as_ref());
-                before.is_some_and(|before| before.offset == it.offset)
+            let is_known = |commit: &CommittedOffset| {
+                let before = usize::try_from(commit.partition).ok().and_then(|at| read.get(at)?.as_ref());
+                before.is_some_and(|before| before.offset == commit.offset)
             };
             // Another process may have committed the same start offsets.
-            if !current.iter().all(|it| is_known(it) || starts.contains(it)) {
+            let has_run = !current.iter().all(|commit| is_known(commit) || starts.contains(commit));
+            if has_run {
                 Vec::new()
             } else if starts.is_empty() {
                 current

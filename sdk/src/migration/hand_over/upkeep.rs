@@ -56,7 +56,9 @@ pub(in crate::migration) async fn after_end<'a>(
     record: &Record,
 ) -> Inquiry<'a> {
     let inquiry = Inquiry::new(shared, topic);
-    let is_searched = !record.was_aborted(&record.id) && (record.mode != Mode::Forced || record.closed.from);
+    // A scan of a dead source would wait for its timeout. A source that was closed has responded.
+    let may_be_dead = record.mode == Mode::Forced && !record.closed.from;
+    let is_searched = !record.was_aborted(&record.id) && !may_be_dead;
     match record.from.as_ref().filter(|from| is_searched && Some(*from) != record.to.as_ref()) {
         Some(source) => {
             inquiry.searching(source, shared.scans.get(&shared.clusters, source, FINAL_SCAN_AGE).await)
@@ -74,8 +76,12 @@ pub(in crate::migration) async fn in_controller(
     migrator.shared = migrator.shared.cached();
     while status.wait_for(|status| status.is_leader).await.is_ok() {
         let began = Instant::now();
-        let watched =
-            status.borrow().topics.iter().map(|it| (it.name.clone(), Some(it.cluster.clone()))).collect();
+        let watched = status
+            .borrow()
+            .topics
+            .iter()
+            .map(|topic| (topic.name.clone(), Some(topic.cluster.clone())))
+            .collect();
         round(&migrator, watched).await;
         sleep((began.elapsed() * REST).clamp(PERIOD, MAX_PERIOD)).await;
     }

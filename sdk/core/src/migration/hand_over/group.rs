@@ -78,7 +78,7 @@ impl PlainGroup {
         }
         self.switch_manually(&route.home);
         let pending = route.pending.as_ref().filter(|_| !self.is_dismissed);
-        self.prepared = pending.map(|it| (it.id.clone(), self.position_after(it)));
+        self.prepared = pending.map(|arrival| (arrival.id.clone(), self.position_after(arrival)));
     }
 
     fn switch_manually(&mut self, to: &ClusterName) {
@@ -109,9 +109,9 @@ impl PlainGroup {
         let earlier = self.on(&arrival.to);
         let mut position =
             earlier.cloned().unwrap_or_else(|| Position::new(arrival.to.clone(), Start::Missing));
-        let is_same_log = earlier.is_some()
-            && !arrival.has_history_copy
-            && position.next.iter().zip(&arrival.start).all(|(next, end)| next <= end);
+        // A position beyond the log's end belongs to a copy that has been deleted since.
+        let is_within_log = position.next.iter().zip(&arrival.start).all(|(next, end)| next <= end);
+        let is_same_log = earlier.is_some() && !arrival.has_history_copy && is_within_log;
         let has_backlog = is_same_log && position.backlog == Backlog::Open;
         position.start = match position.start {
             _ if arrival.has_history_copy => Start::AfterCopy,
@@ -129,9 +129,9 @@ impl PlainGroup {
     /// Returns the clusters whose facts [`observe`](Self::observe) needs. A finished one is among them for as
     /// long as its copy exists, because the group's owner may roll back to it.
     pub fn clusters_to_read(&self) -> BTreeSet<ClusterName> {
-        let is_needed = |it: &&Position| {
-            let may_run_there = it.cluster == self.runs_on || !it.is_deleted();
-            it.backlog == Backlog::Open || (may_run_there && !self.is_dismissed)
+        let is_needed = |position: &&Position| {
+            let may_run_there = position.cluster == self.runs_on || !position.is_deleted();
+            position.backlog == Backlog::Open || (may_run_there && !self.is_dismissed)
         };
         let prepared = self.prepared.iter().map(|(_, position)| position);
         self.positions().filter(is_needed).chain(prepared).map(|it| it.cluster.clone()).collect()
@@ -155,7 +155,8 @@ impl PlainGroup {
             let Ok(copy) = copy else { continue };
             let is_home = position.cluster == home;
             // A group that lags on the topic's own cluster has not lost those records to a migration.
-            if !(self.is_dismissed || (is_home && position.start == Start::Used)) {
+            let only_lags = is_home && position.start == Start::Used;
+            if !self.is_dismissed && !only_lags {
                 self.expired = self.expired.saturating_add(position.expired(copy));
             }
             self.never_commits &= (0..copy.commits.len()).all(|at| position.own_offset(copy, at).is_none());
@@ -219,17 +220,20 @@ impl PlainGroup {
         let has_left_early = self.runs_on != before.runs_on && self.has_left_records();
         // Commits from before its return must not count as a later run.
         let is_return_new = !before.has_returned() || self.current.seen != before.current.seen;
-        (self.has_returned() && is_return_new)
-            || has_left_early
-            || self.expired > before.expired
-            || self.positions().zip(before.positions()).chain(prepared).any(has_lost_start)
+        let has_newly_returned = self.has_returned() && is_return_new;
+        // The next reading counts from the new log start, and would not find these offsets again.
+        let has_lost_records = self.expired > before.expired;
+        // The group's next commit would hide that it has had no offset to start from.
+        let lacks_start = self.positions().zip(before.positions()).chain(prepared).any(has_lost_start);
+        has_newly_returned || has_left_early || has_lost_records || lacks_start
     }
 
     /// Marks the former clusters that the group has finished. On those in `without_records`, the unread
     /// offsets hold only transaction markers and gaps.
     pub fn conclude(&mut self, route: &Route, copies: &Copies, without_records: &BTreeSet<ClusterName>) {
+        let has_started = matches!(self.current.start, Start::Used | Start::Bypassed);
         if self.never_commits
-            && matches!(self.current.start, Start::Used | Start::Bypassed)
+            && has_started
             && let Some((source, arrival)) = self.former.last_mut().zip(route.arrivals.last())
             && source.cluster == arrival.from
             && !arrival.copied_to.is_empty()
@@ -242,11 +246,14 @@ impl PlainGroup {
             if without_records.contains(&position.cluster) {
                 position.next = copy.logs.iter().map(|log| log.high).collect();
             }
-            let is_final =
-                route.closing.as_ref() != Some(&position.cluster) || (route.is_fenced && !copy.has_seal);
+            // The source of a running migration can get more records until it is fenced for good.
+            let is_closing = route.closing.as_ref() == Some(&position.cluster);
+            let is_fenced_for_good = route.is_fenced && !copy.has_seal;
+            let is_final = !is_closing || is_fenced_for_good;
             // Retention would otherwise finish the records that the group may have skipped.
             let is_certain = position.start != Start::Bypassed;
-            if is_final && is_certain && !copy.has_retries && position.unread(copy).is_empty() {
+            let has_read_all = !copy.has_retries && position.unread(copy).is_empty();
+            if is_final && is_certain && has_read_all {
                 position.backlog = Backlog::Read;
             }
         }
@@ -256,8 +263,10 @@ impl PlainGroup {
     /// cluster, the group also counts as gone until it runs there again.
     pub fn dismiss(&mut self) {
         let lacks_start = matches!(self.current.start, Start::Bypassed | Start::Unrecorded);
-        self.is_dismissed |=
-            !(lacks_start || self.has_left_records()) || self.runs_on != self.current.cluster;
+        let has_missed_records = lacks_start || self.has_left_records();
+        // Such a group is still in use, so the next migration must give it start offsets.
+        let stays_in_use = has_missed_records && self.runs_on == self.current.cluster;
+        self.is_dismissed |= !stays_in_use;
         self.expired = 0;
         self.prepared.take_if(|_| self.is_dismissed);
         for position in &mut self.former {
@@ -290,7 +299,8 @@ impl PlainGroup {
     /// settled.
     pub fn has_vanished(&self, copies: &Copies) -> bool {
         let Some(Ok(copy)) = copies.get(&self.runs_on) else { return false };
-        !copy.has_members && copy.commits.iter().all(Option::is_none) && self.is_settled()
+        let is_dropped = !copy.has_members && copy.commits.iter().all(Option::is_none);
+        is_dropped && self.is_settled()
     }
 
     /// Returns the former positions, followed by the current one.
@@ -303,7 +313,8 @@ impl PlainGroup {
         let (is_dismissed, never_commits) = (self.is_dismissed, self.never_commits);
         let prepared = self.prepared.iter_mut().map(|(_, position)| position);
         let positions = prepared.chain([&mut self.current]).chain(&mut self.former);
-        let with_facts = positions.filter_map(|it| Some((copies.get(&it.cluster)?.as_ref().ok()?, it)));
+        let with_facts =
+            positions.filter_map(|position| Some((copies.get(&position.cluster)?.as_ref().ok()?, position)));
         // A group that never commits would begin behind the hidden records at each of its starts.
         let is_wanted = |it: &Position, copy| !(is_dismissed || (never_commits && it.hides_records(copy)));
         with_facts.filter(|(copy, it)| is_wanted(it, copy)).map(|(copy, it)| (it, copy)).collect()

@@ -125,7 +125,9 @@ impl Position {
             Start::Kept => copy.offset(*partition).is_none(),
             Start::Unrecorded | Start::Used | Start::Bypassed => false,
         };
-        let may_commit = self.backlog == Backlog::Open && !copy.has_members && !self.is_taken(copy);
+        // A commit would move the offsets of running consumers, or those of another team's group.
+        let is_in_use = copy.has_members || self.is_taken(copy);
+        let may_commit = self.backlog == Backlog::Open && !is_in_use;
         self.next
             .iter()
             .copied()
@@ -146,12 +148,13 @@ impl Position {
 
     /// Returns whether the group's own offsets are older than `renew_before_ms`, and still needed.
     pub fn needs_renewal(&self, copy: &CopyState, renew_before_ms: u64) -> bool {
-        matches!(self.start, Start::Used | Start::Kept)
-            && self.backlog == Backlog::Open
-            && !copy.has_members
-            && copy.offset_retention_ms.is_some()
-            && copy.commits.iter().any(Option::is_some)
-            && (1..renew_before_ms).contains(&self.renewed_ms)
+        let are_needed = matches!(self.start, Start::Used | Start::Kept) && self.backlog == Backlog::Open;
+        // The brokers keep the offsets of a group that has members.
+        let can_expire = !copy.has_members && copy.offset_retention_ms.is_some();
+        let has_offsets = copy.commits.iter().any(Option::is_some);
+        // The time is 0 until the group needs its offsets to follow its topic.
+        let are_old = (1..renew_before_ms).contains(&self.renewed_ms);
+        are_needed && can_expire && has_offsets && are_old
     }
 
     /// Notes that the brokers count the retention of the group's own offsets from this time on.
@@ -185,7 +188,8 @@ impl Position {
             return 0;
         }
         let gaps = self.next.iter().zip(&copy.logs).enumerate().map(|(at, (next, log))| {
-            log.start.saturating_sub(copy.offset(at).unwrap_or(0).max(*next)).max(0).unsigned_abs()
+            let first_unread = copy.offset(at).unwrap_or(0).max(*next);
+            log.start.saturating_sub(first_unread).max(0).unsigned_abs()
         });
         gaps.sum()
     }
@@ -202,8 +206,8 @@ impl Position {
         }
         // Its owner may have pointed it to another cluster after a commit from before the topic's return.
         let counts_commits = !was_outdated || self.start != Start::Kept;
-        let has_run = copy.has_members
-            || (counts_commits && (0..copy.logs.len()).any(|at| self.is_new_commit(copy, at)));
+        let has_committed = counts_commits && (0..copy.logs.len()).any(|at| self.is_new_commit(copy, at));
+        let has_run = copy.has_members || has_committed;
         if !is_settled && self.backlog == Backlog::Open && self.may_have_skipped(copy, &known) {
             self.start = Start::Bypassed;
         } else if !is_settled && self.has_lost_an_offset(copy, known.len()) {
@@ -247,13 +251,17 @@ impl Position {
         let may_have_expired = self.may_have_expired(copy);
         let has_lost_one = self.has_lost_an_offset(copy, known.len());
         let has_skipped = |(at, log): (usize, &PartitionEnds)| {
+            // A partition that was added after the start offsets were committed has none.
             let was_added = at >= known.len() && matches!(self.start, Start::Committed(_));
             let had_offset = self.had_offset(at, known.len());
             let last_offset = self.seen[at].or(known.get(at).copied());
+            // A group that purges its records moves the log start itself, after it has read them.
             let was_out_of_range = !copy.is_purged && last_offset < Some(log.start);
-            let is_unguarded =
-                was_added || (had_offset && (may_have_expired || has_lost_one || was_out_of_range));
-            is_unguarded && copy.offset(at) > Some(known.get(at).copied().unwrap_or(log.start))
+            let may_have_become_invalid = may_have_expired || has_lost_one || was_out_of_range;
+            let is_unguarded = was_added || (had_offset && may_have_become_invalid);
+            let first_unread = known.get(at).copied().unwrap_or(log.start);
+            let has_advanced = copy.offset(at) > Some(first_unread);
+            is_unguarded && has_advanced
         };
         self.has_start() && copy.logs.iter().enumerate().any(has_skipped)
     }
@@ -300,8 +308,10 @@ impl Position {
             Start::Unrecorded if self.has_lost_commits => has_changed,
             // Any other offset may be left from an earlier stay, or from a copy that was deleted.
             Start::Missing | Start::AfterCopy | Start::Unrecorded => {
-                has_changed && offset > self.next[at] && offset <= copy.logs[at].high
+                let is_among_new_records = offset > self.next[at] && offset <= copy.logs[at].high;
+                has_changed && is_among_new_records
             }
+            // Without tags, a commit of the first unread offset may be a start offset.
             _ => has_changed && (copy.keeps_tags || offset != self.next[at]),
         }
     }
@@ -316,8 +326,9 @@ impl Position {
 
     fn start_of_run(&self, copy: &CopyState) -> Start {
         let mut partitions = 0..copy.logs.len();
-        let skips_nothing =
-            |at| copy.offset(at).is_some_and(|it| (copy.logs[at].start..=self.next[at]).contains(&it));
+        let skips_nothing = |at| {
+            copy.offset(at).is_some_and(|offset| (copy.logs[at].start..=self.next[at]).contains(&offset))
+        };
         match self.start {
             Start::Kept | Start::Committed(_) | Start::Used => Start::Used,
             _ if partitions.clone().all(skips_nothing) => Start::Used,

@@ -45,7 +45,10 @@ impl PlainGroup {
     fn judge(&self, route: &Route, copies: &Copies) -> Result<Progress, Progress> {
         if self.expired > 0 {
             let bypassed = self.positions().filter(|it| it.start == Start::Bypassed);
-            let skipped = bypassed.filter_map(|it| Some(it.unread_count(read(it, copies).ok()?)));
+            let skipped = bypassed.filter_map(|position| {
+                let copy = read(position, copies).ok()?;
+                Some(position.unread_count(copy))
+            });
             return Ok(Progress::Expired(skipped.fold(self.expired, u64::saturating_add)));
         }
         let mut is_passed = true;
@@ -61,7 +64,9 @@ impl PlainGroup {
             if *start == Start::Bypassed {
                 return unknown(Uncertainty::Bypassed);
             }
-            if is_own && is_current && *start == Start::Used && !route.is_leaving {
+            // Such a group has moved whatever its lag is, so that cluster need not be readable.
+            let runs_on_home = is_own && is_current && *start == Start::Used;
+            if runs_on_home && !route.is_leaving {
                 break;
             }
             let copy = read(position, copies)?;
@@ -96,7 +101,8 @@ impl PlainGroup {
             return Ok(());
         }
         let finished = self.former.iter().filter(|it| it.backlog == Backlog::Read);
-        finished.filter(|it| copies.contains_key(&it.cluster)).try_for_each(|it| read(it, copies).map(drop))
+        let mut queried = finished.filter(|position| copies.contains_key(&position.cluster));
+        queried.try_for_each(|position| read(position, copies).map(drop))
     }
 
     /// Returns a cluster that may have unread records which the group would pass if the topic migrated to

@@ -60,9 +60,10 @@ impl Route {
             },
             since_ms: if id == record.id { record.started_at_ms } else { 0 },
         };
-        let past = history.moves.iter().filter(|it| it.from != it.to && !record.was_aborted(&it.id));
+        // Neither a migration within one cluster nor an aborted one has moved the topic.
+        let past = history.moves.iter().filter(|past| past.from != past.to && !record.was_aborted(&past.id));
         let mut route = Self::at(cluster);
-        route.arrivals.extend(past.map(|it| arrival(&it.id, &it.from, &it.to, &it.base_start)));
+        route.arrivals.extend(past.map(|past| arrival(&past.id, &past.from, &past.to, &past.base_start)));
         let ends = record.from.as_ref().zip(record.to.as_ref());
         let Some((from, to)) = ends.filter(|(from, to)| record.is_running() && from != to) else {
             return route;
@@ -71,7 +72,9 @@ impl Route {
         if record.is_after_cutover() {
             route.home = to.clone();
             route.closing = Some(from.clone());
-            route.is_fenced = current.is_some() && record.closed.from && !offsets.final_to.is_empty();
+            // The offsets' node may still be that of an earlier migration.
+            let has_final_offsets = current.is_some() && !offsets.final_to.is_empty();
+            route.is_fenced = record.closed.from && has_final_offsets;
             route.arrivals.extend(current);
         } else {
             route.home = from.clone();
