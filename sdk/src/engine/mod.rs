@@ -1,7 +1,10 @@
 //! The interface between the SDK and a broker's client library.
 //!
-//! An adapter only translates calls; all policy stays in the SDK. A call marked *blocking* may wait for up to its timeout,
-//! and must not run on an async worker thread.
+//! Routing, migrations, handler retries and the choice of offsets to commit are decided above this interface.
+//! An adapter translates calls, and also has the policy that only its client library needs. For Kafka, that
+//! includes the widening, the rewind after an oversized batch and the stall guard.
+//!
+//! A call marked *blocking* may wait for up to its timeout, and must not run on an async worker thread.
 
 mod admin;
 pub(crate) mod admin_spec;
