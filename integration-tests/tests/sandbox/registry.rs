@@ -10,8 +10,7 @@ use zms_integration_tests::{
     wait::{TIMEOUT, eventually, eventually_async},
 };
 use zms_sdk::{
-    ClusterName, Delivery, Message, Outcome, Receipt, SendError, Subscription, TopicName, Zms,
-    admin::Safety,
+    ClusterName, Delivery, Message, Outcome, Receipt, SendError, Subscription, Zms,
     spi::Registry,
     status::{Cause, Health},
     testing::{Fault, MemoryRegistry, Sandbox},
