@@ -6,7 +6,11 @@ use futures_util::{StreamExt, stream};
 use zms_core::migration::restore::{Doubt, Stray, locate};
 use zms_sdk::admin::StrayClient;
 
-use super::{Request, finding::Finding, snapshot::RegistrySnapshot};
+use super::{
+    Request,
+    finding::{Finding, Severity},
+    snapshot::RegistrySnapshot,
+};
 use crate::{
     context::Context,
     ops::{
@@ -23,6 +27,8 @@ pub(super) struct Restore {
     findings: Vec<Finding>,
     /// The topics whose entries are out of date, and their groups, as the subjects of findings.
     outdated: BTreeSet<String>,
+    /// A warning for each topic whose evidence could not be read.
+    unchecked: Vec<Finding>,
 }
 
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: &Request) -> Restore {
@@ -34,25 +40,30 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
             .topics()
             .into_iter()
             .filter(|topic| is_all || snapshot.scope.topics.contains(topic.as_str()));
-        let surveys =
-            stream::iter(topics).map(async |topic| Box::pin(surveyor.survey_if_doubtful(&topic)).await);
+        let surveys = stream::iter(topics).map(async |topic| {
+            let survey = Box::pin(surveyor.survey_if_doubtful(&topic)).await;
+            survey.map_err(|problem| unchecked(format!("topic {topic}"), &problem))
+        });
         let mut surveys = surveys.buffered(CONCURRENCY);
         let mut restore = Restore::default();
         while let Some(survey) = surveys.next().await {
-            // Other checks report the nodes that cannot be read.
-            if let Ok(survey) = survey {
-                restore.add(&survey);
+            match survey {
+                Ok(survey) => restore.add(&survey),
+                Err(warning) => restore.unchecked.push(warning),
             }
         }
         Ok::<_, Problem>(restore)
     };
-    read.await.unwrap_or_else(|problem| {
-        let finding =
-            Finding::warning("registry", format!("was not checked for signs of a restore: {problem}"))
-                .means("clients may be using other routes than the registry's")
-                .action("fix the cause and run this again");
-        Restore { findings: vec![finding], ..Restore::default() }
+    read.await.unwrap_or_else(|problem| Restore {
+        findings: vec![unchecked("registry".to_owned(), &problem)],
+        ..Restore::default()
     })
+}
+
+fn unchecked(subject: String, problem: &Problem) -> Finding {
+    Finding::warning(subject, format!("was not checked for signs of a restore: {problem}"))
+        .means("clients may be using other routes than the registry's")
+        .action("fix the cause and run this again")
 }
 
 impl Restore {
@@ -91,6 +102,10 @@ impl Restore {
     /// the topic.
     pub(super) fn apply_to(mut self, findings: &mut Vec<Finding>) {
         findings.retain(|finding| !self.outdated.contains(&finding.subject));
-        findings.append(&mut self.findings);
+        // The usual cause is a node that cannot be parsed, which another check has reported as an error.
+        let has_error =
+            |subject: &str| findings.iter().any(|it| it.subject == subject && it.severity == Severity::Error);
+        self.unchecked.retain(|warning| !has_error(&warning.subject));
+        findings.extend(self.findings.into_iter().chain(self.unchecked));
     }
 }
