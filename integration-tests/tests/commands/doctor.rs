@@ -38,8 +38,7 @@ fn a_healthy_deployment_has_no_errors_or_warnings() {
 fn a_topic_whose_history_cannot_be_read_is_not_cleared_of_a_restore() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
-    let record = format!("/zms/migration/{name}");
-    operator.create_nodes(&[(&record, ""), (&format!("{record}/history"), "{")]);
+    operator.create_nodes(&[(&format!("/zms/migration/{name}/history"), "{")]);
     let report = operator.json(&["doctor", "--topic", &name, "-o", "json"]);
     assert_found(&report, "warning", &format!("topic {name}"), "was not checked for signs of a restore");
 }
