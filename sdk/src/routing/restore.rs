@@ -24,7 +24,7 @@ use crate::registry::port::{Node, RegistryError};
 
 const NO_ENTRY: &str = "the registry has no entry for it";
 
-/// What a client does with the result of a read.
+/// A client's reaction to the result of a read.
 pub(super) enum Verdict {
     /// It treats the result as usual.
     Follow(Provenance),

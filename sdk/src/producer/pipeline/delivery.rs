@@ -135,6 +135,9 @@ impl InFlightBlock {
     }
 
     /// Copies a record out of the block, with its share of the memory. Returns `None` if it has left before.
+    ///
+    /// The share has the lower overhead of a record in a block. Acquiring the difference could wait, which a
+    /// delivery report must not, so the pool undercounts the record by up to 400 bytes until its result.
     pub(super) fn take(&self, index: usize) -> Option<UndeliveredRecord> {
         let (active, record) = self.remove(|sends| sends.take_record(&self.records, index))?;
         Some(UndeliveredRecord {

@@ -50,7 +50,7 @@ pub(crate) struct Step {
     /// The topic's cluster, if the evidence shows it.
     pub(crate) cluster: Option<String>,
     pub(crate) changes: Vec<String>,
-    /// What the operator must do after the repair.
+    /// The operator's next steps after the repair.
     pub(crate) next: Vec<String>,
     /// Why the topic is left alone, or its repair is not verified.
     pub(crate) problem: Option<String>,

@@ -29,7 +29,7 @@ pub(crate) struct Surveyor<'a> {
     keeping: BTreeMap<TopicName, Vec<StrayClient>>,
 }
 
-/// What is known about one topic.
+/// The facts that the survey has read about one topic.
 pub(crate) struct Survey {
     pub(crate) topic: TopicName,
     pub(crate) entry: Option<TopicMeta>,

@@ -10,7 +10,7 @@ use crate::{
     migration::{CutoverOffsets, History, Phase, Record, Safeguard, WriteFence, without},
 };
 
-/// What is known about one topic.
+/// The evidence about one topic.
 #[derive(Debug, Clone, Default)]
 pub struct Evidence {
     /// The cluster in the topic's entry, if the registry has one.
@@ -31,7 +31,7 @@ pub struct Evidence {
     pub groups: BTreeMap<GroupName, GroupEvidence>,
 }
 
-/// What one client knows about the topic.
+/// One client's evidence about the topic.
 #[derive(Debug, Clone)]
 pub struct Claim {
     /// The cluster that the topic's producers use.
