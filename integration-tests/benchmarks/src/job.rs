@@ -25,8 +25,6 @@ pub(crate) struct Job {
     pub(crate) messages: u64,
     /// Whether the cluster is librdkafka's mock.
     pub(crate) mock: bool,
-    /// How long one partition is stuck in the `stuck` workload.
-    pub(crate) stuck: Duration,
     /// Overrides the size of the SDK's send buffer, in bytes.
     pub(crate) buffer: Option<usize>,
     /// Overrides the producers' `compression.type`.
@@ -46,7 +44,6 @@ impl Job {
             "group": self.group,
             "messages": self.messages,
             "mock": self.mock,
-            "stuck_secs": self.stuck.as_secs(),
             "buffer": self.buffer,
             "compression": self.compression,
             "handler_time": self.handler_time,
@@ -67,7 +64,6 @@ impl Job {
             group: text("group")?,
             messages: value["messages"].as_u64().ok_or("a job without messages")?,
             mock: value["mock"].as_bool().ok_or("a job without mock")?,
-            stuck: Duration::from_secs(value["stuck_secs"].as_u64().ok_or("a job without stuck_secs")?),
             buffer: value["buffer"].as_u64().map(usize::try_from).transpose()?,
             compression: value["compression"].as_str().map(str::to_owned),
             handler_time: serde_json::from_value(value["handler_time"].clone())?,
@@ -90,7 +86,6 @@ mod tests {
             group: "g".to_owned(),
             messages: 7,
             mock: true,
-            stuck: Duration::from_secs(60),
             buffer: Some(1 << 20),
             compression: Some("zstd".to_owned()),
             handler_time: Some(Duration::from_millis(10)),

@@ -27,10 +27,7 @@ use std::{path::PathBuf, process::ExitCode};
 
 use clap::{Args, Parser, Subcommand};
 
-use crate::{
-    job::Job,
-    workloads::{TopicSetup, Workload},
-};
+use crate::{job::Job, workloads::Workload};
 
 /// A benchmark error, as a message for the user.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -85,9 +82,6 @@ enum Command {
     /// Run one measurement and print it as JSON.
     #[command(hide = true)]
     Measure { job: String },
-    /// Produce at a constant rate for a measurement.
-    #[command(hide = true)]
-    Feed { job: String },
     /// Run a mock cluster until standard input closes.
     #[command(hide = true)]
     MockCluster,
@@ -113,9 +107,6 @@ pub(crate) struct BenchArgs {
     /// Another build of this program, to be measured as the incumbent `earlier`.
     #[arg(long, value_name = "PROGRAM")]
     earlier: Option<PathBuf>,
-    /// Seconds for which a handler is stuck in the `stuck` workload.
-    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=200))]
-    stuck: u64,
     /// Size of the SDK's send buffer, in bytes.
     #[arg(long)]
     buffer: Option<usize>,
@@ -164,13 +155,6 @@ fn run(cli: Cli) -> Result<(), Failure> {
             let measure = Workload::named(&job.work)?.measure(&job.side)?;
             println!("{}", measure(&job)?.to_json());
             Ok(())
-        }
-        Some(Command::Feed { job }) => {
-            let job = Job::from_json(&job)?;
-            match Workload::named(&job.work)?.stage {
-                TopicSetup::Fresh { partitions } => workloads::feed(&job, partitions),
-                TopicSetup::Filled { .. } => Err("only a workload with a fresh topic can be fed".into()),
-            }
         }
         Some(Command::MockCluster) => cluster::serve_mock(),
     }

@@ -194,7 +194,6 @@ impl Runner<'_> {
             group: format!("bench-{}-{}", work.name, self.groups),
             messages: work.messages(self.arguments.messages, self.arguments.mock)?,
             mock: self.arguments.mock,
-            stuck: Duration::from_secs(self.arguments.stuck),
             buffer: self.arguments.buffer,
             compression: shape.compression.map(|codec| codec.name().to_owned()),
             handler_time: shape.handler_time.map(Duration::from_millis),
@@ -260,8 +259,8 @@ mod tests {
     #[test]
     fn several_workloads_run_in_the_order_of_their_names() {
         let select = |words: &[&str]| selected(&Cli::parse_from(words).bench);
-        let contests = select(&["bench", "consume", "route", "--runs", "1"]).unwrap();
-        assert_eq!(contests.iter().map(|it| it.work.name).collect::<Vec<_>>(), ["consume", "route"]);
+        let contests = select(&["bench", "consume", "produce", "--runs", "1"]).unwrap();
+        assert_eq!(contests.iter().map(|it| it.work.name).collect::<Vec<_>>(), ["consume", "produce"]);
         assert!(select(&["bench", "consume", "nothing"]).is_err());
     }
 }

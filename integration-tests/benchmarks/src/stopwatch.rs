@@ -159,11 +159,6 @@ impl Sample {
         self.peak.map_or(f64::NAN, |bytes| as_f64(bytes) / 1_048_576.0)
     }
 
-    /// Wall time of one message, in nanoseconds.
-    pub(crate) fn wall_ns(&self) -> f64 {
-        self.wall.as_secs_f64() * 1e9 / as_f64(self.messages)
-    }
-
     /// Messages per second.
     pub(crate) fn rate(&self) -> f64 {
         as_f64(self.messages) / self.wall.as_secs_f64()

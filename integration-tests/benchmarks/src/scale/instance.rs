@@ -111,7 +111,7 @@ async fn until_rerouted(producers: &[Producer], next: &[ClusterName]) -> u64 {
             sleep(POLL_INTERVAL).await;
         }
     }
-    workloads::now()
+    super::protocol::now()
 }
 
 /// One in this many unwatched topics gets a message after the change.
@@ -125,7 +125,7 @@ async fn reach_others(producers: &[Producer], clusters: &[ClusterName]) -> Resul
         Ok::<_, Failure>(usize::from(receipt.cluster != *cluster))
     });
     let elsewhere: Vec<usize> = sends.buffer_unordered(PARALLEL).try_collect().await?;
-    Ok(Reached { topics: elsewhere.len(), elsewhere: elsewhere.iter().sum(), at: workloads::now() })
+    Ok(Reached { topics: elsewhere.len(), elsewhere: elsewhere.iter().sum(), at: super::protocol::now() })
 }
 
 fn lock(stats: &Mutex<SendStats>) -> MutexGuard<'_, SendStats> {

@@ -20,7 +20,7 @@ use clap::{Args, builder::RangedU64ValueParser};
 use self::{
     cost::{Cost, cpu_time, growth, resident},
     instance::SEND_INTERVAL,
-    protocol::{Reached, SendStats, Started},
+    protocol::{Reached, SendStats, Started, now},
 };
 use crate::{
     Failure,
@@ -28,7 +28,6 @@ use crate::{
     cluster::Cluster,
     registry::Registry,
     statistics::{Goal, Range},
-    workloads::now,
 };
 
 pub(crate) use {instance::serve, size::Size};

@@ -2,7 +2,7 @@
 
 use std::{
     fmt,
-    time::{Duration, Instant},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,12 @@ pub(super) const FOLLOW: &str = "follow";
 pub(super) const REACH: &str = "reach";
 /// Request: stop sending and report the results.
 pub(super) const END: &str = "end";
+
+/// Returns nanoseconds since the Unix epoch, which all processes on this machine agree on.
+pub(super) fn now() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
+}
 
 /// The measurements of an instance's startup.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]

@@ -18,7 +18,7 @@ use rdkafka::{
 };
 use zms_sdk::{Delivery, Outcome, consumer::Ordering};
 
-use super::{Incumbent, Metric, TopicSetup, Workload, consume_floor};
+use super::{Incumbent, Metric, TopicSetup, Workload};
 use crate::{
     Failure,
     job::Job,
@@ -55,8 +55,8 @@ pub(super) const BY_KEY: Workload = Workload {
     ..BY_PARTITION
 };
 
-/// Both rdkafka consumers have the same goal, so it applies to the faster one. The floor has none.
-const fn against(goal: Goal, cpu: Goal) -> [Incumbent; 3] {
+/// Both rdkafka consumers have the same goal, so it applies to the faster one.
+const fn against(goal: Goal, cpu: Goal) -> [Incumbent; 2] {
     [
         Incumbent {
             name: "base",
@@ -73,14 +73,6 @@ const fn against(goal: Goal, cpu: Goal) -> [Incumbent; 3] {
             cpu_goal: Some(cpu),
             prepare: None,
             measure: stream,
-        },
-        Incumbent {
-            name: "floor",
-            what: "librdkafka's batch call in a loop that frees the messages and commits nothing",
-            goal: Goal::AtLeast(0.0),
-            cpu_goal: None,
-            prepare: None,
-            measure: consume_floor::measure,
         },
     ]
 }

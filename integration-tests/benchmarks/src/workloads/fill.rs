@@ -30,7 +30,7 @@ pub(crate) fn fill(job: &Job, partitions: i32, keys: Option<u64>) -> Result<(), 
 }
 
 /// Waits while the producer's queue is full.
-pub(super) fn send<K: ToBytes + ?Sized>(
+fn send<K: ToBytes + ?Sized>(
     producer: &BaseProducer,
     mut record: BaseRecord<'_, K, [u8]>,
 ) -> Result<(), Failure> {

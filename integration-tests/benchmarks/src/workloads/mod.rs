@@ -2,21 +2,14 @@
 
 mod bindings;
 mod consume;
-mod consume_floor;
-mod feed;
 mod fill;
 pub(crate) mod java;
 mod load;
 mod payload;
-mod poll_thread;
 mod produce;
-mod produce_floor;
 mod produce_service;
-mod roundtrip;
-mod route;
 mod schedule;
 mod service;
-mod stuck;
 pub(crate) mod tally;
 mod waits;
 
@@ -33,7 +26,6 @@ use crate::{
     stopwatch::Sample,
 };
 
-pub(crate) use feed::{feed, now};
 pub(crate) use fill::fill;
 
 /// Everything that can be measured.
@@ -44,23 +36,14 @@ pub(crate) const ALL: &[Workload] = &[
     service::ONE_CALLER,
     service::SIXTEEN_CALLERS,
     service::WAITING,
-    roundtrip::WORKLOAD,
     produce::SMALL,
-    produce::BORROWED,
     produce::AWAITED,
-    produce_service::OWNED,
-    produce_service::BORROWED,
+    produce_service::WORKLOAD,
     produce::KIB,
-    produce::KIB_EQUAL_MEMORY,
     produce::LARGE,
-    produce::LARGE_EQUAL_MEMORY,
-    produce::HUGE,
-    route::WORKLOAD,
     consume::BY_PARTITION,
     consume::BY_KEY,
-    waits::BLOCKING,
-    waits::ASYNC,
-    stuck::WORKLOAD,
+    waits::WORKLOAD,
     bindings::GO_SERVICE,
     bindings::GO_PRODUCE,
     bindings::GO_CONSUME,

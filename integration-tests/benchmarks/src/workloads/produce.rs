@@ -10,9 +10,9 @@ use rdkafka::{
         Producer as _, ProducerContext, ThreadedProducer,
     },
 };
-use zms_sdk::{MessageRef, Producer, Receipt, SendError, Sending};
+use zms_sdk::{Producer, Receipt, SendError, Sending};
 
-use super::{AbsoluteGoal, Incumbent, Metric, TopicSetup, Workload, java, produce_floor, tally::Tally};
+use super::{AbsoluteGoal, Incumbent, Metric, TopicSetup, Workload, java, tally::Tally};
 use crate::{
     Failure, allocations,
     job::Job,
@@ -30,10 +30,10 @@ pub(super) const SMALL: Workload = Workload {
     unsupported: &[Flag::HandlerTime],
     messages: 2_000_000,
     mock_limit: u64::MAX,
-    settings: &[("producer", settings::PRODUCER)],
+    settings: EQUAL_MEMORY,
     profile: "durable",
     note: None,
-    ours: ours::<100, false>,
+    ours: ours::<100>,
     standards: &[AbsoluteGoal {
         name: "allocations_per_send",
         of: allocations_per_send,
@@ -64,21 +64,7 @@ pub(super) const SMALL: Workload = Workload {
             prepare: Some(java::prepare_producer),
             measure: java::<100>,
         },
-        floor::<100>(),
     ],
-};
-
-pub(super) const BORROWED: Workload = Workload {
-    name: "produce-borrowed",
-    what: "the same, with `send_borrowed_with` from one reused payload buffer",
-    ours: ours::<100, true>,
-    standards: &[AbsoluteGoal {
-        name: "allocations_per_send",
-        of: Sample::allocations_each,
-        goal: Goal::AtMost(0.1),
-    }],
-    incumbents: &copying::<100>(Goal::AtLeast(1.2), Goal::AtMost(0.85)),
-    ..SMALL
 };
 
 pub(super) const AWAITED: Workload = Workload {
@@ -86,17 +72,14 @@ pub(super) const AWAITED: Workload = Workload {
     what: "the same, each message a future that is awaited, with 10,000 in flight",
     ours: awaited::<100>,
     standards: &[],
-    incumbents: &[
-        Incumbent {
-            name: "future",
-            what: "rdkafka FutureProducer",
-            goal: Goal::AtLeast(1.6),
-            cpu_goal: Some(Goal::AtMost(0.6)),
-            prepare: None,
-            measure: future::<100>,
-        },
-        Incumbent { measure: produce_floor::measure_windowed::<100, IN_FLIGHT>, ..floor::<100>() },
-    ],
+    incumbents: &[Incumbent {
+        name: "future",
+        what: "rdkafka FutureProducer",
+        goal: Goal::AtLeast(1.6),
+        cpu_goal: Some(Goal::AtMost(0.6)),
+        prepare: None,
+        measure: future::<100>,
+    }],
     ..SMALL
 };
 
@@ -104,9 +87,9 @@ pub(super) const KIB: Workload = Workload {
     name: "produce-1k",
     what: "1-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     messages: 500_000,
-    ours: ours::<1024, false>,
+    ours: ours::<1024>,
     standards: &[],
-    incumbents: &copying::<1024>(Goal::AtLeast(1.0), Goal::AtMost(1.0)),
+    incumbents: &copying::<1024>(),
     ..SMALL
 };
 
@@ -114,39 +97,18 @@ pub(super) const LARGE: Workload = Workload {
     name: "produce-4k",
     what: "4-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
     messages: 200_000,
-    ours: ours::<4096, false>,
-    incumbents: &copying::<4096>(Goal::AtLeast(1.0), Goal::AtMost(1.0)),
+    ours: ours::<4096>,
+    incumbents: &copying::<4096>(),
     ..KIB
 };
 
-pub(super) const KIB_EQUAL_MEMORY: Workload = Workload {
-    name: "produce-1k-equal",
-    what: "as produce-1k, with rdkafka's queue limited to the 16 MiB that one topic may use in the SDK",
-    settings: EQUAL_MEMORY,
-    ..KIB
-};
-
-pub(super) const LARGE_EQUAL_MEMORY: Workload = Workload {
-    name: "produce-4k-equal",
-    what: "as produce-4k, with rdkafka's queue limited to the 16 MiB that one topic may use in the SDK",
-    settings: EQUAL_MEMORY,
-    ..LARGE
-};
-
+/// rdkafka's queue is limited to the 16 MiB that one topic may use in the SDK.
 const EQUAL_MEMORY: &[(&str, Settings)] =
     &[("producer", settings::PRODUCER), ("rdkafka's queue", &[("queue.buffering.max.kbytes", "16384")])];
 
-pub(super) const HUGE: Workload = Workload {
-    name: "produce-64k",
-    what: "64-KiB messages without a key, from one thread, to 8 partitions, until all are acknowledged",
-    messages: 20_000,
-    ours: ours::<65_536, false>,
-    incumbents: &copying::<65_536>(Goal::AtLeast(1.0), Goal::AtMost(1.0)),
-    ..KIB
-};
-
 /// The incumbents that let librdkafka copy each payload.
-const fn copying<const SIZE: usize>(goal: Goal, cpu_goal: Goal) -> [Incumbent; 3] {
+const fn copying<const SIZE: usize>() -> [Incumbent; 2] {
+    let (goal, cpu_goal) = (Goal::AtLeast(1.0), Goal::AtMost(1.0));
     [
         Incumbent {
             name: "threaded",
@@ -164,19 +126,7 @@ const fn copying<const SIZE: usize>(goal: Goal, cpu_goal: Goal) -> [Incumbent; 3
             prepare: None,
             measure: base::<SIZE>,
         },
-        floor::<SIZE>(),
     ]
-}
-
-const fn floor<const SIZE: usize>() -> Incumbent {
-    Incumbent {
-        name: "floor",
-        what: "bare librdkafka batch calls, without copies or callbacks",
-        goal: Goal::AtLeast(0.0),
-        cpu_goal: None,
-        prepare: None,
-        measure: produce_floor::measure::<SIZE>,
-    }
 }
 
 /// Returns the configuration of an rdkafka producer for the job's workload.
@@ -203,18 +153,17 @@ fn number<const SIZE: usize>(payload: &mut [u8; SIZE], number: u64) {
     payload[..8].copy_from_slice(&number.to_be_bytes());
 }
 
-fn ours<const SIZE: usize, const BORROWS: bool>(job: &Job) -> Result<Sample, Failure> {
+fn ours<const SIZE: usize>(job: &Job) -> Result<Sample, Failure> {
     let runtime = super::runtime()?;
     let (zms, producer) = runtime.block_on(async {
         let zms = super::connect(job).await?;
         let producer = zms.producer(&job.topic).await?;
-        send_with_callbacks::<SIZE, BORROWS>(&producer, warm_up(SIZE as u64)).await?;
+        send_with_callbacks::<SIZE>(&producer, warm_up(SIZE as u64)).await?;
         Ok::<_, Failure>((zms, producer))
     })?;
     let watch = Stopwatch::start();
-    let (sent, allocations) = allocations::during(|| {
-        runtime.block_on(send_with_callbacks::<SIZE, BORROWS>(&producer, job.messages))
-    });
+    let (sent, allocations) =
+        allocations::during(|| runtime.block_on(send_with_callbacks::<SIZE>(&producer, job.messages)));
     let sample = watch.stop(job.messages).with_allocations(allocations);
     sent?;
     runtime.block_on(zms.close(super::CLOSE_TIMEOUT))?;
@@ -269,21 +218,14 @@ pub(super) fn report_to(tally: &'static Tally) -> impl FnOnce(Result<Receipt, Se
 }
 
 /// An owned message needs its payload allocated and copied. That cost counts against us.
-async fn send_with_callbacks<const SIZE: usize, const BORROWS: bool>(
-    producer: &Producer,
-    messages: u64,
-) -> Result<(), Failure> {
+async fn send_with_callbacks<const SIZE: usize>(producer: &Producer, messages: u64) -> Result<(), Failure> {
     // The tally is leaked so that, as with the incumbents, no message carries a reference count.
     let tally: &'static Tally = Box::leak(Box::default());
     tally.expect(messages);
     let mut payload = [b'x'; SIZE];
     for number in 0..messages {
         self::number(&mut payload, number);
-        if BORROWS {
-            producer.send_borrowed_with(MessageRef::new(&payload), report_to(tally)).await;
-        } else {
-            producer.send_with(zms_sdk::Message::new(payload.to_vec()), report_to(tally)).await;
-        }
+        producer.send_with(zms_sdk::Message::new(payload.to_vec()), report_to(tally)).await;
     }
     // Blocking is fine: this thread has nothing else to do.
     tally.wait()

@@ -8,7 +8,7 @@ use rdkafka::{
     message::{Header, OwnedHeaders},
     producer::{BaseRecord, ThreadedProducer},
 };
-use zms_sdk::{Message, MessageRef, Producer};
+use zms_sdk::{Message, Producer};
 
 use super::{
     Incumbent, Workload,
@@ -22,11 +22,11 @@ use crate::{
     stopwatch::{Sample, Stopwatch},
 };
 
-pub(super) const OWNED: Workload = Workload {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "produce-service",
     what: "100-byte messages with one of 10,000 keys and two headers, from four tasks, to 8 partitions",
     messages: 1_000_000,
-    ours: ours::<false>,
+    ours,
     standards: &[],
     incumbents: &[Incumbent {
         name: "threaded",
@@ -37,13 +37,6 @@ pub(super) const OWNED: Workload = Workload {
         measure: threaded,
     }],
     ..SMALL
-};
-
-pub(super) const BORROWED: Workload = Workload {
-    name: "produce-service-borrowed",
-    what: "the same, with `send_borrowed_with`",
-    ours: ours::<true>,
-    ..OWNED
 };
 
 const TASKS: u64 = 4;
@@ -64,19 +57,13 @@ trait Sender: Clone + Send + 'static {
 }
 
 #[derive(Clone)]
-struct Sdk<const BORROWS: bool>(Producer, &'static Tally);
+struct Sdk(Producer, &'static Tally);
 
-impl<const BORROWS: bool> Sender for Sdk<BORROWS> {
+impl Sender for Sdk {
     async fn send(&self, Fields { key, request_id }: &Fields) -> Result<(), Failure> {
         let Self(producer, tally) = self;
-        if BORROWS {
-            let headers = [("type", &b"order"[..]), ("request-id", request_id)];
-            let message = MessageRef::new(&PAYLOAD).key(key).headers(&headers);
-            producer.send_borrowed_with(message, report_to(tally)).await;
-        } else {
-            let message = Message::new(PAYLOAD.to_vec()).key_copied(key).header("type", "order");
-            producer.send_with(message.header("request-id", request_id.to_vec()), report_to(tally)).await;
-        }
+        let message = Message::new(PAYLOAD.to_vec()).key_copied(key).header("type", "order");
+        producer.send_with(message.header("request-id", request_id.to_vec()), report_to(tally)).await;
         Ok(())
     }
 }
@@ -101,11 +88,11 @@ impl Sender for Threaded {
     }
 }
 
-fn ours<const BORROWS: bool>(job: &Job) -> Result<Sample, Failure> {
+fn ours(job: &Job) -> Result<Sample, Failure> {
     super::runtime()?.block_on(async {
         let zms = super::connect(job).await?;
         let tally: &'static Tally = Box::leak(Box::default());
-        let sample = measure(&Sdk::<BORROWS>(zms.producer(&job.topic).await?, tally), tally, job).await?;
+        let sample = measure(&Sdk(zms.producer(&job.topic).await?, tally), tally, job).await?;
         zms.close(super::CLOSE_TIMEOUT).await?;
         Ok(sample)
     })

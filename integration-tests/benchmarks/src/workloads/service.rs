@@ -14,13 +14,10 @@ use rdkafka::{
     util::Timeout,
 };
 use serde::{Deserialize, Serialize};
-use tokio::{
-    sync::{Notify, mpsc},
-    task::JoinHandle,
-};
+use tokio::sync::{Notify, mpsc};
 use zms_sdk::{Message, consumer::Ordering};
 
-use super::{Incumbent, Metric, TopicSetup, Workload, load::Load, poll_thread};
+use super::{Incumbent, Metric, TopicSetup, Workload, load::Load};
 use crate::{
     Failure,
     job::Job,
@@ -100,12 +97,6 @@ const fn steady<const RATE: u32>(name: &'static str, what: &'static str) -> Work
                     ..LOOP
                 },
                 Incumbent { measure: |job| without_linger(job, Load::Steady(RATE)), ..NO_LINGER },
-                Incumbent {
-                    name: "floor",
-                    what: poll_thread::DESCRIPTION,
-                    measure: |job| floor(job, Load::Steady(RATE)),
-                    ..NO_LINGER
-                },
             ]
         },
     }
@@ -244,37 +235,11 @@ fn stream_consumer(
     tasks: usize,
 ) -> Result<Sample, Failure> {
     let handler = Arc::new(Handler { wait, ..Handler::default() });
-    beside_producer(job, producer, load, &handler, || {
-        let consumer: StreamConsumer = settings::consumer(job).create()?;
-        consumer.subscribe(&[&job.topic])?;
-        Ok(tokio::spawn(consume(consumer, Arc::clone(&handler), tasks)))
-    })
-}
-
-fn floor(job: &Job, load: Load) -> Result<Sample, Failure> {
-    let handler = Arc::new(Handler::default());
-    beside_producer(job, settings::PRODUCER, load, &handler, || {
-        let (mut payloads, handler) = (poll_thread::payloads(job)?, Arc::clone(&handler));
-        Ok(tokio::spawn(async move {
-            while let Some(payload) = payloads.recv().await {
-                handler.handle(serde_json::from_slice(&payload)?).await;
-            }
-            Ok(())
-        }))
-    })
-}
-
-/// Measures a `FutureProducer` together with the consumer that `start` spawns.
-fn beside_producer(
-    job: &Job,
-    producer: Settings,
-    load: Load,
-    handler: &Handler,
-    start: impl FnOnce() -> Result<JoinHandle<Result<(), Failure>>, Failure>,
-) -> Result<Sample, Failure> {
     super::runtime()?.block_on(async {
         let producer: FutureProducer = settings::producer(job, producer).create()?;
-        let consuming = start()?;
+        let consumer: StreamConsumer = settings::consumer(job).create()?;
+        consumer.subscribe(&[&job.topic])?;
+        let consuming = tokio::spawn(consume(consumer, Arc::clone(&handler), tasks));
         let topic: Arc<str> = job.topic.as_str().into();
         let send = move |order: Order| {
             let (producer, topic) = (producer.clone(), Arc::clone(&topic));
@@ -289,7 +254,7 @@ fn beside_producer(
             }
         };
         tokio::select! {
-            sample = measure(job, load, send, handler) => sample,
+            sample = measure(job, load, send, &handler) => sample,
             ended = consuming => Err(ended?.err().unwrap_or_else(|| "the consumer ended".into())),
         }
     })

@@ -5,7 +5,7 @@
 
 use std::{
     sync::{
-        Arc, OnceLock,
+        OnceLock,
         atomic::{AtomicU64, Ordering},
     },
     thread,
@@ -32,7 +32,7 @@ pub(super) const WORKERS: u32 = 64;
 
 const KEYS: u64 = 1000;
 
-pub(super) const BLOCKING: Workload = Workload {
+pub(super) const WORKLOAD: Workload = Workload {
     name: "waits",
     what: "1 partition, 1,000 keys in order, 64 handlers side by side that block for 0 to 5 ms",
     metric: Metric::Rate,
@@ -43,7 +43,7 @@ pub(super) const BLOCKING: Workload = Workload {
     settings: &[],
     profile: "durable",
     note: Some(best_possible),
-    ours: blocking,
+    ours,
     standards: &[AbsoluteGoal { name: "of_the_ideal", of: Sample::of_the_ideal, goal: Goal::AtLeast(0.95) }],
     incumbents: &[Incumbent {
         name: "parallel-consumer",
@@ -53,13 +53,6 @@ pub(super) const BLOCKING: Workload = Workload {
         prepare: Some(java::prepare_parallel_consumer),
         measure: java::parallel_consumer,
     }],
-};
-
-pub(super) const ASYNC: Workload = Workload {
-    name: "waits-async",
-    what: "the same, but our handlers are futures that sleep on tokio's timer, which counts in milliseconds and rounds up",
-    ours: asynchronous,
-    ..BLOCKING
 };
 
 fn best_possible(messages: u64) -> String {
@@ -72,53 +65,22 @@ fn best_possible(messages: u64) -> String {
     )
 }
 
-fn blocking(job: &Job) -> Result<Sample, Failure> {
+fn ours(job: &Job) -> Result<Sample, Failure> {
     super::runtime()?.block_on(async {
         let zms = super::connect(job).await?;
-        let (account, sample) = Account::of(job);
+        let (account, mut sample) = Account::of(job);
         let handler = move |delivery: Delivery| {
             let run = account.begin(&delivery);
             thread::sleep(run.wait);
             account.end(&run);
             Outcome::Done
         };
-        let subscription = in_key_order(super::subscriber(&zms, job)).handle_blocking(handler).await?;
-        finish(&zms, subscription, sample).await
+        let subscriber = super::subscriber(&zms, job).ordering(consumer::Ordering::Key);
+        let _subscription = subscriber.workers(WORKERS as usize).handle_blocking(handler).await?;
+        let sample = sample.recv().await.ok_or("the subscription ended")?;
+        zms.close(super::CLOSE_TIMEOUT).await?;
+        Ok(sample)
     })
-}
-
-fn asynchronous(job: &Job) -> Result<Sample, Failure> {
-    super::runtime()?.block_on(async {
-        let zms = super::connect(job).await?;
-        let (account, sample) = Account::of(job);
-        let account = Arc::new(account);
-        let handler = move |delivery: Delivery| {
-            let account = Arc::clone(&account);
-            async move {
-                let run = account.begin(&delivery);
-                tokio::time::sleep(run.wait).await;
-                account.end(&run);
-                Outcome::Done
-            }
-        };
-        let subscription = in_key_order(super::subscriber(&zms, job)).handle(handler).await?;
-        finish(&zms, subscription, sample).await
-    })
-}
-
-fn in_key_order(subscriber: zms_sdk::Subscriber) -> zms_sdk::Subscriber {
-    subscriber.ordering(consumer::Ordering::Key).workers(WORKERS as usize)
-}
-
-async fn finish(
-    zms: &zms_sdk::Zms,
-    subscription: zms_sdk::Subscription,
-    mut sample: mpsc::Receiver<Sample>,
-) -> Result<Sample, Failure> {
-    let sample = sample.recv().await.ok_or("the subscription ended")?;
-    zms.close(super::CLOSE_TIMEOUT).await?;
-    drop(subscription);
-    Ok(sample)
 }
 
 /// The totals of all handler calls.
