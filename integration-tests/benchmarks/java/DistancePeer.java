@@ -1,4 +1,5 @@
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Vector;
@@ -12,13 +13,15 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /**
- * Java's producer with its defaults: {@code BOOTSTRAP DIRECT RATE CALLERS QUIET_TOPIC BUSY_TOPIC...}.
+ * Java's producer: {@code BOOTSTRAP DIRECT RATE CALLERS QUIET_TOPIC BUSY_TOPIC...}. It has its defaults, unless
+ * the system property {@code linger} is a number of milliseconds.
  * Prints a line when the measurement begins and when it ends, and then the times to the acknowledgements.
  */
 public final class DistancePeer {
     private static final int RISE_SECONDS = 3;
     private static final int MEASURED_SECONDS = 5;
-    private static final int WARM_UP_SECONDS = 2;
+    /** Lets the optimising compiler finish the send path, so that it does not compete with the load. */
+    private static final int WARM_UP_SECONDS = 15;
     private static final int KEYS = 5000;
 
     public static void main(String[] args) throws Exception {
@@ -29,7 +32,11 @@ public final class DistancePeer {
         warmUp(args[1], topics);
         List<Long> busy = new Vector<>();
         List<Long> quiet = new Vector<>();
-        Map<String, Object> settings = Map.of("bootstrap.servers", args[0]);
+        List<Long> early = new Vector<>();
+        Map<String, Object> settings = new HashMap<>(Map.of("bootstrap.servers", args[0]));
+        if (Integer.getInteger("linger") != null) {
+            settings.put("linger.ms", Integer.getInteger("linger"));
+        }
         try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new ByteArraySerializer())) {
             for (String topic : topics) {
                 producer.send(record(topic, 0)).get();
@@ -62,6 +69,8 @@ public final class DistancePeer {
                     }
                     if (isMeasured) {
                         (isQuiet ? quiet : busy).add(System.nanoTime() - sent);
+                    } else if (!isQuiet) {
+                        early.add(System.nanoTime() - sent);
                     }
                     idleCallers.release();
                 });
@@ -69,8 +78,8 @@ public final class DistancePeer {
             System.out.println("ended");
             producer.flush();
             double perSecond = (double) (busy.size() + quiet.size()) / MEASURED_SECONDS;
-            System.out.println(
-                    List.of(millis(busy, 50), millis(busy, 99), millis(quiet, 50), millis(quiet, 99), perSecond));
+            System.out.println(List.of(millis(busy, 50), millis(busy, 99), millis(quiet, 50), millis(quiet, 99),
+                    millis(early, 50), millis(early, 99), perSecond));
             System.in.readAllBytes();
         }
     }

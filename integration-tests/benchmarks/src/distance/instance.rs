@@ -17,12 +17,27 @@ pub(super) enum Side {
     Ours,
     /// Kafka's Java producer with its defaults.
     Java,
+    /// The same with `linger.ms=0`.
+    JavaNoLinger,
     /// One rdkafka producer with idempotence.
     Rdkafka,
+    /// The same with `linger.ms=0`.
+    RdkafkaNoLinger,
     /// Confluent's Rust client with its defaults.
     Confluent,
     /// The same with `linger.ms=0`.
     ConfluentNoLinger,
+}
+
+impl Side {
+    /// Returns the peer's `linger.ms`, or `default`.
+    pub(super) fn linger(self) -> &'static str {
+        if matches!(self, Self::JavaNoLinger | Self::RdkafkaNoLinger | Self::ConfluentNoLinger) {
+            "0"
+        } else {
+            "default"
+        }
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -51,9 +66,12 @@ impl ProducerContext for Reports {
 pub(crate) fn serve(job: &str) -> Result<(), Failure> {
     let job: DistanceJob = serde_json::from_str(job)?;
     let pace = Pace { rate: job.rate, callers: job.callers };
-    if job.side == Side::Rdkafka {
+    if matches!(job.side, Side::Rdkafka | Side::RdkafkaNoLinger) {
         let mut config = ClientConfig::new();
         config.set("bootstrap.servers", &job.bootstrap).set("enable.idempotence", "true");
+        if job.side == Side::RdkafkaNoLinger {
+            config.set("linger.ms", job.side.linger());
+        }
         let producer: ThreadedProducer<Reports> = config.create_with_context(Reports)?;
         return offer(pace, &job.topics, |topic, key, sent| {
             let record = BaseRecord::with_opaque_to(topic, Box::new(sent)).key(&key).payload(&PAYLOAD);

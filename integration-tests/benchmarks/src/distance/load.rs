@@ -90,11 +90,12 @@ pub(super) fn offer(
     while acknowledged.len() < count as usize {
         acknowledged.push(results.recv_timeout(TIMEOUT)?);
     }
-    acknowledged.retain(|(number, _)| *number >= first);
     acknowledged.sort_by_key(|(_, time)| *time);
     let mut figures = Vec::new();
-    for quiet in [false, true] {
-        let times: Vec<_> = acknowledged.iter().filter(|(number, _)| is_quiet(*number) == quiet).collect();
+    // The busy and the quiet topics during the measurement, and then the busy ones before it.
+    for (quiet, measured) in [(false, true), (true, true), (false, false)] {
+        let is_selected = |number: u32| is_quiet(number) == quiet && (number >= first) == measured;
+        let times: Vec<_> = acknowledged.iter().filter(|(number, _)| is_selected(*number)).collect();
         let nearest_rank = |percent: usize| times[(times.len() * percent).div_ceil(100) - 1].1;
         figures.extend([50, 99].map(|percent| nearest_rank(percent).as_secs_f64() * 1e3));
     }

@@ -47,13 +47,15 @@ const CASES: [Case; 6] = [
     Case { round_trip_ms: 20, topics: 1, partitions: 100, pace: steady(1000) },
     Case { round_trip_ms: 20, topics: 100, partitions: 1, pace: steady(1000) },
 ];
-/// The figures of a run. The first four are in milliseconds, and have a goal for their ratio to the defaults of
+/// The figures of a run. The first six are in milliseconds. A goal applies to the ratio to the defaults of
 /// Java's and Confluent's clients.
-const FIGURES: [(&str, Option<Goal>); 10] = [
+const FIGURES: [(&str, Option<Goal>); 12] = [
     ("median", Some(Goal::AtMost(1.0))),
     ("p99", Some(Goal::AtMost(1.5))),
     ("quiet_median", Some(Goal::AtMost(1.0))),
     ("quiet_p99", Some(Goal::AtMost(1.5))),
+    ("first_seconds_median", None),
+    ("first_seconds_p99", None),
     ("messages_per_second", None),
     ("client_cpu_percent", None),
     ("broker_cpu_percent", None),
@@ -73,7 +75,10 @@ pub(crate) struct DistanceArgs {
     #[arg(value_parser = value_parser!(u8).range(1..=6))]
     cases: Vec<u8>,
     /// The producers to measure.
-    #[arg(long, value_delimiter = ',', default_value = "ours,java,rdkafka,confluent,confluent-no-linger")]
+    #[arg(long, value_delimiter = ',')]
+    #[arg(
+        default_value = "ours,java,java-no-linger,rdkafka,rdkafka-no-linger,confluent,confluent-no-linger"
+    )]
     sides: Vec<Side>,
 }
 
@@ -210,10 +215,10 @@ impl Bench {
         let topics: Vec<_> = [QUIET_TOPIC.to_owned()].into_iter().chain(topics.iter().cloned()).collect();
         let pace = [rate, callers].map(|it| it.to_string());
         let mut producer = match side {
-            Side::Java => {
+            Side::Java | Side::JavaNoLinger => {
                 let mut java = Command::new("java");
-                // On two cores, the optimising compiler would take one of them for longer than a run lasts.
-                java.arg("-XX:TieredStopAtLevel=1");
+                // The test servers' options turn the optimising compiler off.
+                java.env_remove("JAVA_TOOL_OPTIONS").arg(format!("-Dlinger={}", side.linger()));
                 java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=error", "-cp", &self.class_path, PEER]);
                 ChildProcess::of(
                     java.args([bootstrap, self.cluster.direct_bootstrap()]).args(pace).args(topics),
@@ -221,10 +226,9 @@ impl Bench {
             }
             Side::Confluent | Side::ConfluentNoLinger => {
                 let mut peer = Command::new(self.confluent.as_ref().ok_or("the peer has not been built")?);
-                let linger = if side == Side::Confluent { "default" } else { "0" };
-                ChildProcess::of(peer.args([&bootstrap, linger]).args(pace).args(topics))?
+                ChildProcess::of(peer.args([&bootstrap, side.linger()]).args(pace).args(topics))?
             }
-            Side::Ours | Side::Rdkafka => {
+            Side::Ours | Side::Rdkafka | Side::RdkafkaNoLinger => {
                 let registry = self.registry.connect_string();
                 let job = DistanceJob { side, bootstrap, registry, topics, rate, callers };
                 ChildProcess::start(None, ["distance-instance", &serde_json::to_string(&job)?])?
