@@ -56,6 +56,14 @@ func (s *ours) consume(handle func([]byte)) {
 	}))
 }
 
+// linger returns the peers' linger. A caller that waits for each send has nothing to batch, so it gets none.
+func (j job) linger() time.Duration {
+	if j.Work == "go-callers-1" {
+		return 0
+	}
+	return 5 * time.Millisecond
+}
+
 type confluent struct {
 	job
 	producer func() *kafka.Producer
@@ -65,7 +73,7 @@ func newConfluent(j job) side {
 	return &confluent{j, sync.OnceValue(func() *kafka.Producer {
 		producer, err := kafka.NewProducer(&kafka.ConfigMap{
 			"bootstrap.servers": j.Bootstrap, "enable.idempotence": true, "partitioner": "murmur2_random",
-			"go.delivery.report.fields": "none",
+			"go.delivery.report.fields": "none", "linger.ms": int(j.linger().Milliseconds()),
 		})
 		must(err)
 		go func() {
@@ -128,7 +136,7 @@ func newFranz(j job) side {
 	return &franz{j, sync.OnceValue(func() *kgo.Client {
 		client, err := kgo.NewClient(
 			kgo.SeedBrokers(j.Bootstrap), kgo.DefaultProduceTopic(j.Topic), kgo.MaxBufferedRecords(100_000),
-			kgo.ProducerLinger(5*time.Millisecond), kgo.ProducerBatchCompression(kgo.NoCompression()),
+			kgo.ProducerLinger(j.linger()), kgo.ProducerBatchCompression(kgo.NoCompression()),
 		)
 		must(err)
 		return client

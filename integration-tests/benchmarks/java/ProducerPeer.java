@@ -16,8 +16,8 @@ import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
  * Java's producer, sending as kafka-producer-perf-test does: from one thread, with a callback for each record:
- * {@code BOOTSTRAP TOPIC GROUP SIZE MESSAGES SETTING=VALUE...}. A tenth of the messages comes first, so that the JVM is
- * warm. Prints one line of JSON.
+ * {@code BOOTSTRAP TOPIC GROUP SIZE MESSAGES SETTING=VALUE...}. It sends the messages twice and measures the
+ * second time, so that the optimising compiler has finished. Prints one line of JSON.
  */
 public final class ProducerPeer {
     private static final OperatingSystemMXBean SYSTEM =
@@ -32,7 +32,7 @@ public final class ProducerPeer {
             settings.put(setting.split("=")[0], setting.split("=")[1]);
         }
         try (var producer = new KafkaProducer<byte[], byte[]>(settings, new ByteArraySerializer(), new ByteArraySerializer())) {
-            send(producer, args[1], size, Math.max(messages / 10, 1000));
+            send(producer, args[1], size, messages);
             long wall = System.nanoTime();
             long cpu = SYSTEM.getProcessCpuTime();
             send(producer, args[1], size, messages);

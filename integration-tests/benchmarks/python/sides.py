@@ -1,4 +1,4 @@
-"""The clients that are compared. Each sends with idempotence, a linger of 5 ms and no compression."""
+"""The clients that are compared. Each sends with idempotence and without compression."""
 
 import asyncio
 import functools
@@ -118,11 +118,16 @@ class OursAsync:
 class Aiokafka:
     def __init__(self, job: Job) -> None:
         self.topic, self.group, self.servers = job["topic"], job["group"], job["bootstrap"]
+        # A caller that waits for each send has nothing to batch.
+        self.linger_ms = 0 if job["work"] == "asyncio-callers-1" else 5
 
     async def open(self, is_producer: bool) -> None:
         if is_producer:
             self.producer = aiokafka.AIOKafkaProducer(
-                bootstrap_servers=self.servers, enable_idempotence=True, linger_ms=5, max_batch_size=1_000_000
+                bootstrap_servers=self.servers,
+                enable_idempotence=True,
+                linger_ms=self.linger_ms,
+                max_batch_size=1_000_000,
             )
             await self.producer.start()
 

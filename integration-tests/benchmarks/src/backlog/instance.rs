@@ -18,25 +18,23 @@ use serde::{Deserialize, Serialize};
 use zms_sdk::{Delivery, Outcome, Zms};
 
 use super::{TOPIC, handler::Handler};
-use crate::{
-    Failure,
-    settings::{self, Settings},
-    workloads,
-};
+use crate::{Failure, settings, workloads};
 
 pub(super) const WORKERS: usize = 8;
-/// The messages that may wait for each of rdkafka's workers, in all as much as the SDK buffers. librdkafka
-/// delivers a partition's whole fetch in a row, so short queues would leave all workers but one idle.
-const WORKER_QUEUE: usize = 8192;
+/// The memory in which the SDK buffers a group's messages by default, in KiB. rdkafka gets as much.
+const MEMORY_KIB: usize = 64 * 1024;
+/// The messages of 1 kB that may wait for each of rdkafka's workers. These queues get half of the memory,
+/// because librdkafka delivers a partition's whole fetch in a row, so short queues would leave all workers but
+/// one idle.
+const WORKER_QUEUE: usize = MEMORY_KIB / 2 / WORKERS;
 
 #[derive(Clone, Copy, ValueEnum, Serialize, Deserialize)]
 pub(super) enum Side {
     /// The SDK with its defaults.
     Ours,
-    /// An rdkafka consumer with its defaults, which passes each partition to one of the worker threads.
+    /// An rdkafka consumer that passes each partition to one of the worker threads. It has the SDK's memory,
+    /// and pauses its fetches for 10 ms instead of 1 s when its queue is full.
     Rdkafka,
-    /// The same, with a pause of 10 ms instead of 1 s in fetching when its queue is full.
-    RdkafkaTuned,
 }
 
 impl Side {
@@ -44,7 +42,6 @@ impl Side {
         match self {
             Self::Ours => "ours",
             Self::Rdkafka => "rdkafka",
-            Self::RdkafkaTuned => "rdkafka-tuned",
         }
     }
 }
@@ -71,8 +68,7 @@ pub(crate) fn serve(job: &str) -> Result<(), Failure> {
     thread::spawn(move || {
         let Err(failure) = match job.side {
             Side::Ours => ours(&job, shared),
-            Side::Rdkafka => rdkafka(&job, &[], &shared),
-            Side::RdkafkaTuned => rdkafka(&job, &[settings::BACK_OFF], &shared),
+            Side::Rdkafka => rdkafka(&job, &shared),
         };
         eprintln!("bench: the consumer failed: {failure}");
         process::exit(1);
@@ -102,10 +98,12 @@ fn ours(job: &BacklogJob, handler: Arc<Handler>) -> Result<Infallible, Failure> 
     })
 }
 
-fn rdkafka(job: &BacklogJob, tuning: Settings, handler: &Handler) -> Result<Infallible, Failure> {
+fn rdkafka(job: &BacklogJob, handler: &Handler) -> Result<Infallible, Failure> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &job.bootstrap).set("group.id", &job.group);
-    settings::set_all(config.set("auto.offset.reset", "earliest"), tuning);
+    settings::set_all(config.set("auto.offset.reset", "earliest"), &[settings::BACK_OFF]);
+    let worker_queues_kib = if job.handler_time.is_zero() { 0 } else { WORKERS * WORKER_QUEUE };
+    config.set("queued.max.messages.kbytes", (MEMORY_KIB - worker_queues_kib).to_string());
     let consumer: BaseConsumer = config.create()?;
     consumer.subscribe(&[TOPIC])?;
     thread::scope(|scope| {

@@ -76,9 +76,10 @@ pub(super) const GO_CONSUME_BATCHES: Workload = Workload {
 };
 pub(super) const GO_CALLER: Workload = Workload {
     name: "go-callers-1",
-    what: "one goroutine that waits for each send of 600 bytes before the next",
+    what: "one goroutine that waits for each send of 600 bytes before the next; the peers do not linger",
+    messages: 10_000,
     ours: go,
-    incumbents: &[Incumbent { goal: Goal::AtLeast(5.0), ..CONFLUENT_GO }],
+    incumbents: &[CONFLUENT_GO, FRANZ],
     unsupported: FIXED,
     ..service::ONE_CALLER
 };
@@ -86,7 +87,7 @@ pub(super) const ASYNCIO_CALLER: Workload = Workload {
     name: "asyncio-callers-1",
     what: "go-callers-1 with asyncio",
     ours: python,
-    incumbents: &[Incumbent { goal: Goal::AtLeast(5.0), cpu_goal: None, ..AIOKAFKA }],
+    incumbents: &[Incumbent { goal: Goal::AtLeast(1.0), cpu_goal: None, ..AIOKAFKA }],
     ..GO_CALLER
 };
 pub(super) const PYTHON_SERVICE: Workload = Workload {
