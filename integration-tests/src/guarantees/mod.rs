@@ -31,6 +31,7 @@ mod tests;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use zms_core::verify::{Checker, Report};
 
 use at_least_once::AtLeastOnce;
 use counts::MustBeZero;
@@ -42,7 +43,7 @@ pub use new_epoch::CopiesOnlyInNewEpochs;
 pub use record::Record;
 pub use send_results::{CheckedSends, Claim, Log, LogRecord, SendResults};
 pub use violations::Violations;
-pub use zms_core::verify::{Position, Stream};
+pub use zms_core::verify::{Anomaly, Position, Stream};
 
 /// Checks one guarantee by observing one group's events.
 ///
@@ -60,10 +61,6 @@ pub trait Guarantee: Send {
     fn committed(&mut self, _cluster: &str, _partition: i32, _position: i64) {}
     /// The commit metadata lists `offset` as done.
     fn listed_done(&mut self, _cluster: &str, _partition: i32, _offset: i64) {}
-    /// Returns the number of acknowledged messages that are not yet handled.
-    fn outstanding(&self) -> u64 {
-        0
-    }
     /// Checks that the guarantee has held so far.
     ///
     /// # Errors
@@ -110,20 +107,44 @@ impl Check {
     /// The same for key ordering.
     pub const CLEAN_BY_KEY: &'static [Self] =
         &[Self::NoLoss, Self::AtLeastOnce, Self::KeyOrder, Self::NoDuplicates];
+}
 
-    fn checker(self) -> Box<dyn Guarantee> {
-        match self {
-            Self::NoLoss => Box::new(MustBeZero::lost()),
-            Self::AtLeastOnce => Box::new(AtLeastOnce::default()),
-            Self::PartitionOrder => Box::new(LaneOrder::partitions()),
-            Self::KeyOrder => Box::new(LaneOrder::keys()),
-            Self::NoDuplicates => Box::new(MustBeZero::duplicates()),
-            Self::NoCopies => Box::new(MustBeZero::copies()),
-            Self::NoRedelivery => Box::new(MustBeZero::redeliveries()),
-            Self::NoCommittedRedelivery => Box::new(NoCommittedRedelivery::default()),
-            Self::StoredInOrder { switches } => Box::new(StoredInOrder::new(switches)),
-            Self::FixedPartition => Box::new(FixedPartition::default()),
+/// The state of one group's checks.
+#[derive(Default)]
+struct Checkers {
+    /// Counts the lost, repeated and reordered messages, whichever checks are selected.
+    messages: Checker,
+    must_be_zero: Vec<MustBeZero>,
+    observers: Vec<Box<dyn Guarantee>>,
+    checks_loss: bool,
+}
+
+impl Checkers {
+    fn add(&mut self, check: Check) {
+        self.checks_loss |= check == Check::NoLoss;
+        match check {
+            Check::NoLoss => self.must_be_zero.push(MustBeZero::LOST),
+            Check::NoDuplicates => self.must_be_zero.push(MustBeZero::DUPLICATES),
+            Check::NoCopies => self.must_be_zero.push(MustBeZero::COPIES),
+            Check::NoRedelivery => self.must_be_zero.push(MustBeZero::REDELIVERIES),
+            Check::AtLeastOnce => self.observers.push(Box::new(AtLeastOnce::default())),
+            Check::PartitionOrder => self.observers.push(Box::new(LaneOrder::partitions())),
+            Check::KeyOrder => self.observers.push(Box::new(LaneOrder::keys())),
+            Check::NoCommittedRedelivery => self.observers.push(Box::new(NoCommittedRedelivery::default())),
+            Check::StoredInOrder { switches } => self.observers.push(Box::new(StoredInOrder::new(switches))),
+            Check::FixedPartition => self.observers.push(Box::new(FixedPartition::default())),
         }
+    }
+
+    fn notify(&mut self, event: impl Fn(&mut dyn Guarantee)) {
+        self.observers.iter_mut().for_each(|observer| event(observer.as_mut()));
+    }
+
+    fn ended(&mut self, record: &Record, done: bool) {
+        if done {
+            self.messages.handled(&record.stream, record.number, &record.at);
+        }
+        self.notify(|observer| observer.ended(record, done));
     }
 }
 
@@ -131,53 +152,69 @@ impl Check {
 #[derive(Clone)]
 pub struct Guarantees {
     group: Arc<str>,
-    checkers: Arc<Mutex<Vec<Box<dyn Guarantee>>>>,
+    checkers: Arc<Mutex<Checkers>>,
 }
 
 impl Guarantees {
     /// Creates the checkers for `group`. Each group needs its own, since each receives every message.
-    pub fn of_group(group: &str, guarantees: &[Check]) -> Self {
-        let checkers = guarantees.iter().map(|guarantees| guarantees.checker()).collect();
+    pub fn of_group(group: &str, checks: &[Check]) -> Self {
+        let mut checkers = Checkers::default();
+        for check in checks {
+            checkers.add(*check);
+        }
         Self { group: group.into(), checkers: Arc::new(Mutex::new(checkers)) }
     }
 
     /// Adds a custom checker. Call it before the first event.
     #[must_use]
     pub fn and(self, guarantee: Box<dyn Guarantee>) -> Self {
-        self.checkers.lock().push(guarantee);
+        self.checkers.lock().observers.push(guarantee);
         self
     }
 
     /// Reports that a send was acknowledged at `record.at`. Report only messages that this group should receive.
     pub fn acknowledged(&self, record: &Record) {
-        self.notify(|checker| checker.acknowledged(record));
+        let mut checkers = self.checkers.lock();
+        checkers.messages.acknowledged(&record.stream, record.number);
+        checkers.notify(|observer| observer.acknowledged(record));
+    }
+
+    /// Returns the anomaly that handling `record` now would be, for a scenario whose faults permit some.
+    pub fn anomaly_of(&self, record: &Record) -> Option<Anomaly> {
+        self.checkers.lock().messages.anomaly_of(&record.stream, record.number, &record.at)
     }
 
     /// Reports the start of a handler call, and returns a guard for its end.
     pub fn handling(&self, record: &Record) -> HandlerCall {
-        self.notify(|checker| checker.started(record));
+        self.checkers.lock().notify(|observer| observer.started(record));
         HandlerCall { guarantees: self.clone(), record: record.clone(), done: false }
     }
 
     /// Reports that the retry policy completed a message by dead-lettering or skipping it.
     pub fn settled(&self, record: &Record) {
-        self.notify(|checker| checker.ended(record, true));
+        self.checkers.lock().ended(record, true);
     }
 
     /// Reports a committed offset that was just read. Use a single observer, since two could report out of order.
     pub fn committed(&self, cluster: &str, partition: i32, offset: i64) {
-        self.notify(|checker| checker.committed(cluster, partition, offset));
+        self.checkers.lock().notify(|observer| observer.committed(cluster, partition, offset));
     }
 
     /// Reports that the commit metadata lists `offset` as done. See [`committed`](Self::committed).
     pub fn listed_done(&self, cluster: &str, partition: i32, offset: i64) {
-        self.notify(|checker| checker.listed_done(cluster, partition, offset));
+        self.checkers.lock().notify(|observer| observer.listed_done(cluster, partition, offset));
     }
 
-    /// Returns the number of acknowledged messages that are not yet handled, if a checker tracks it. Wait for 0 before
-    /// asking for the verdict.
+    /// Returns the number of acknowledged messages that are not yet handled, or 0 without [`Check::NoLoss`].
+    /// Wait for 0 before asking for the verdict.
     pub fn outstanding(&self) -> u64 {
-        self.checkers.lock().iter().map(|checker| checker.outstanding()).max().unwrap_or(0)
+        let checkers = self.checkers.lock();
+        if checkers.checks_loss { checkers.messages.outstanding() } else { 0 }
+    }
+
+    /// Returns the counts of lost, repeated and reordered messages, including those that no check forbids.
+    pub fn report(&self) -> Report {
+        self.checkers.lock().messages.report()
     }
 
     /// Checks that all guarantees have held so far.
@@ -185,14 +222,12 @@ impl Guarantees {
     /// # Errors
     /// Returns a description of the violations, with examples.
     pub fn verdict(&self) -> Result<(), String> {
-        let violations: Vec<String> = self
-            .checkers
-            .lock()
-            .iter()
-            .filter_map(|checker| {
-                checker.verdict().err().map(|violation| format!("{}: {violation}", checker.name()))
-            })
-            .collect();
+        let checkers = self.checkers.lock();
+        let report = checkers.messages.report();
+        let counted = checkers.must_be_zero.iter().map(|count| (count.name, count.verdict(&report)));
+        let observed = checkers.observers.iter().map(|observer| (observer.name(), observer.verdict()));
+        let describe = |(name, verdict): (_, Result<(), String>)| Some(format!("{name}: {}", verdict.err()?));
+        let violations: Vec<String> = counted.chain(observed).filter_map(describe).collect();
         if violations.is_empty() { Ok(()) } else { Err(violations.join("\n")) }
     }
 
@@ -206,19 +241,11 @@ impl Guarantees {
             panic!("group `{}` violates its guarantees\n{violations}", self.group);
         }
     }
-
-    fn notify(&self, event: impl Fn(&mut dyn Guarantee)) {
-        self.checkers.lock().iter_mut().for_each(|checker| event(checker.as_mut()));
-    }
 }
 
 impl std::fmt::Debug for Guarantees {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let names: Vec<_> = self.checkers.lock().iter().map(|checker| checker.name()).collect();
-        f.debug_struct("Guarantees")
-            .field("group", &self.group)
-            .field("checks", &names)
-            .finish_non_exhaustive()
+        f.debug_struct("Guarantees").field("group", &self.group).finish_non_exhaustive()
     }
 }
 
@@ -240,6 +267,6 @@ impl HandlerCall {
 
 impl Drop for HandlerCall {
     fn drop(&mut self) {
-        self.guarantees.notify(|checker| checker.ended(&self.record, self.done));
+        self.guarantees.checkers.lock().ended(&self.record, self.done);
     }
 }

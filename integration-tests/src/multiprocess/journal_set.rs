@@ -111,7 +111,7 @@ impl JournalSet {
     }
 
     /// Replays all journals in timestamp order through the checkers.
-    pub(super) fn check(self, guarantees: &[Check]) -> WorkloadReport {
+    pub(super) fn check(self, checks: &[Check]) -> WorkloadReport {
         let texts: Vec<_> = self.journals.iter().map(|(scope, path, _)| (scope, read(path))).collect();
         let mut events: Vec<_> = texts
             .iter()
@@ -119,21 +119,18 @@ impl JournalSet {
             .collect();
         events.sort_by_key(|event| event.at);
 
-        let checkers = |group: &String| GroupCheckers {
-            guarantees: Guarantees::of_group(group, guarantees),
-            checker: Checker::default(),
-        };
-        let mut groups: BTreeMap<&str, GroupCheckers> =
-            self.groups.keys().map(|group| (group.as_str(), checkers(group))).collect();
+        let of_group = |group| Guarantees::of_group(group, checks);
+        let groups: BTreeMap<&str, Guarantees> =
+            self.groups.keys().map(|group| (group.as_str(), of_group(group))).collect();
         let mut report = WorkloadReport::default();
         let mut running = HashMap::new();
         for event in &events {
             let Some(entry) = Entry::read(event.line) else { continue };
             report.record(&entry, event.is_end, event.group());
-            replay(event, entry, &mut groups, &mut running);
+            replay(event, entry, &groups, &mut running);
         }
-        for (group, GroupCheckers { guarantees, checker }) in groups {
-            let of = GroupReport { report: checker.report(), verdict: guarantees.verdict() };
+        for (group, guarantees) in groups {
+            let of = GroupReport { report: guarantees.report(), verdict: guarantees.verdict() };
             report.groups.insert(group.to_owned(), of);
         }
         report
@@ -176,39 +173,31 @@ fn events<'a>(scope: &'a JournalScope, line: &'a str) -> impl Iterator<Item = Ev
     first.map(event(false)).into_iter().chain(last.flatten().map(event(true)))
 }
 
-/// The checkers of one group.
-struct GroupCheckers {
-    guarantees: Guarantees,
-    checker: Checker,
-}
-
 fn replay(
     event: &Event<'_>,
     entry: Entry,
-    groups: &mut BTreeMap<&str, GroupCheckers>,
+    groups: &BTreeMap<&str, Guarantees>,
     running: &mut HashMap<*const u8, HandlerCall>,
 ) {
-    let checkers = event.group().and_then(|group| groups.get_mut(group));
-    match (entry, checkers) {
+    let guarantees = event.group().and_then(|group| groups.get(group));
+    match (entry, guarantees) {
         (Entry::Acknowledged { record, .. }, _) => {
-            for checkers in groups.values_mut() {
-                checkers.guarantees.acknowledged(&record);
-                checkers.checker.acknowledged(&record.stream, record.number);
+            for guarantees in groups.values() {
+                guarantees.acknowledged(&record);
             }
         }
-        (Entry::Handled { record, .. }, Some(checkers)) if event.is_end => {
-            checkers.checker.handled(&record.stream, record.number, &record.at);
+        (Entry::Handled { .. }, Some(_)) if event.is_end => {
             if let Some(call) = running.remove(&event.line.as_ptr()) {
                 call.done();
             }
         }
-        (Entry::Handled { record, .. }, Some(checkers)) => {
-            running.insert(event.line.as_ptr(), checkers.guarantees.handling(&record));
+        (Entry::Handled { record, .. }, Some(guarantees)) => {
+            running.insert(event.line.as_ptr(), guarantees.handling(&record));
         }
-        (Entry::Committed { cluster, partition, offset, done, .. }, Some(checkers)) => {
-            checkers.guarantees.committed(&cluster, partition, offset);
+        (Entry::Committed { cluster, partition, offset, done, .. }, Some(guarantees)) => {
+            guarantees.committed(&cluster, partition, offset);
             for listed in done {
-                checkers.guarantees.listed_done(&cluster, partition, listed);
+                guarantees.listed_done(&cluster, partition, listed);
             }
         }
         _ => {}

@@ -1,12 +1,11 @@
-//! Checks one topic's messages, and accepts a duplicate or a reordering only where the [`Timeline`] permits it.
+//! Passes one topic's messages to its [`Guarantees`], and accepts a duplicate or a reordering that they find only
+//! where the [`Timeline`] permits it.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use zms_core::verify::NumberSet;
-
 use super::timeline::{Subject, Timeline};
-use crate::guarantees::{Check, Guarantees, Position, Record, Stream, Violations};
+use crate::guarantees::{Anomaly, Check, Guarantees, Position, Record, Stream, Violations};
 use crate::multiprocess::journal::{Entry, Span};
 
 /// How long the times of a send are kept. A message that is handled later is judged like an unacknowledged one.
@@ -58,16 +57,8 @@ impl Totals {
 struct StreamState {
     /// The acknowledged sends by number.
     sends: BTreeMap<u64, Span>,
-    handled: NumberSet,
     /// The last call, and the location of its message.
     last_call: Option<(Span, Position)>,
-}
-
-#[derive(Debug, Default)]
-struct PartitionState {
-    handled: NumberSet,
-    /// The end of the last call for each offset that is not known to be committed.
-    uncommitted: BTreeMap<i64, Duration>,
 }
 
 /// The checker of a topic with one group.
@@ -77,7 +68,8 @@ pub(super) struct TopicChecker {
     /// No fault exempts from these.
     always: Guarantees,
     streams: HashMap<Stream, StreamState>,
-    partitions: HashMap<(String, i32), PartitionState>,
+    /// For each cluster and partition, the end of the last call for each offset that is not known to be committed.
+    uncommitted: HashMap<(String, i32), BTreeMap<i64, Duration>>,
     violations: BTreeMap<&'static str, Violations>,
     pub(super) totals: Totals,
 }
@@ -88,7 +80,7 @@ impl TopicChecker {
             topic: topic.to_owned(),
             always: Guarantees::of_group(topic, Check::ALWAYS),
             streams: HashMap::new(),
-            partitions: HashMap::new(),
+            uncommitted: HashMap::new(),
             violations: BTreeMap::new(),
             totals: Totals::default(),
         }
@@ -119,13 +111,13 @@ impl TopicChecker {
             }
             Entry::Handled { span, record } => {
                 self.totals.handled += 1;
-                self.always.handling(record).done();
                 self.check_call(record, *span, timeline);
+                self.always.handling(record).done();
             }
             Entry::Committed { cluster, partition, offset, .. } => {
                 self.always.committed(cluster, *partition, *offset);
-                let state = self.partitions.entry((cluster.clone(), *partition)).or_default();
-                state.uncommitted = state.uncommitted.split_off(offset);
+                let calls = self.uncommitted.entry((cluster.clone(), *partition)).or_default();
+                *calls = calls.split_off(offset);
             }
             Entry::Entered { .. } => {}
         }
@@ -133,12 +125,9 @@ impl TopicChecker {
 
     fn check_call(&mut self, record: &Record, call: Span, timeline: &Timeline) {
         let Record { stream, number, at } = record;
-        let partition = self.partitions.entry((at.cluster.clone(), at.partition)).or_default();
-        let is_new_offset = partition.handled.insert(at.offset.unsigned_abs());
-        let earlier_call = partition.uncommitted.insert(at.offset, call.ended);
+        let uncommitted = self.uncommitted.entry((at.cluster.clone(), at.partition)).or_default();
+        let earlier_call = uncommitted.insert(at.offset, call.ended);
         let state = self.streams.entry(stream.clone()).or_default();
-        let highest = state.handled.last();
-        let is_new_message = state.handled.insert(*number);
         let running = state.last_call.replace((call, at.clone())).filter(|(last, _)| call.began < last.ended);
 
         let topic = self.topic.clone();
@@ -164,15 +153,20 @@ impl TopicChecker {
             format!("{record}{}, handled at {:.1?}{detail}", sent.unwrap_or_default(), call.ended)
         };
 
-        if !is_new_offset {
-            let reason = earlier_call.map_or_else(two_owners, redelivery);
-            let earlier =
-                earlier_call.map_or(" after its commit".to_owned(), |at| format!(" and at {at:.1?}"));
-            self.judge(REDELIVERED, reason, || describe(earlier));
-        } else if !is_new_message {
-            self.judge(COPIED, copy(), || describe(String::new()));
-        } else if let Some(highest) = highest.filter(|highest| number < highest) {
-            self.judge(REORDERED, reordering(&at.cluster), || describe(format!(" after message {highest}")));
+        match self.always.anomaly_of(record) {
+            Some(Anomaly::Redelivered) => {
+                let reason = earlier_call.map_or_else(two_owners, redelivery);
+                let earlier =
+                    earlier_call.map_or(" after its commit".to_owned(), |at| format!(" and at {at:.1?}"));
+                self.judge(REDELIVERED, reason, || describe(earlier));
+            }
+            Some(Anomaly::Copied) => self.judge(COPIED, copy(), || describe(String::new())),
+            Some(Anomaly::Reordered { after }) => {
+                self.judge(REORDERED, reordering(&at.cluster), || {
+                    describe(format!(" after message {after}"))
+                });
+            }
+            None => {}
         }
         if let Some((_, other)) = running {
             // Calls for different partitions overlap wherever their order may change.

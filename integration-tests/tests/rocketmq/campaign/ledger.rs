@@ -1,4 +1,4 @@
-//! Records the campaign's sends and handler calls, and checks the guarantees G1 to G3.
+//! Records the campaign's sends and handler calls, and passes them to the checkers of the guarantees.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use zms_integration_tests::{
-    guarantees::{Claim, Log, SendResults},
+    guarantees::{Check, Claim, Guarantees, Log, Position, Record, SendResults, Stream},
     wait::await_that,
 };
 use zms_sdk::{Delivery, Receipt, SendError, producer::SendOutcome};
@@ -28,9 +28,8 @@ struct Events {
     results: SendResults,
     /// The time of each message's first handler call, in Unix milliseconds.
     first_calls: BTreeMap<usize, u128>,
-    /// The cluster, partition and offset from which the SDK member has received each message.
-    places: BTreeMap<usize, BTreeSet<(String, i32, i64)>>,
-    sdk_calls: usize,
+    /// The messages that the SDK member has received. The Java member does not print their positions.
+    sdk_calls: Vec<Record>,
     java_calls: usize,
 }
 
@@ -55,9 +54,8 @@ impl Ledger {
     pub(super) fn handled_by_sdk(&self, number: usize, delivery: &Delivery) {
         let mut events = self.0.lock();
         events.called(number, SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis());
-        let place = (delivery.cluster().to_string(), delivery.partition(), delivery.offset());
-        events.places.entry(number).or_default().insert(place);
-        events.sdk_calls += 1;
+        let (cluster, partition) = (delivery.cluster().to_string(), delivery.partition());
+        events.sdk_calls.push(record(number, Position { cluster, partition, offset: delivery.offset() }));
     }
 
     pub(super) fn take_from(&self, java: &JavaConsumer) {
@@ -100,30 +98,45 @@ impl Ledger {
 
     /// Returns a summary. A message may be handled again after a fault, so order applies to first calls.
     pub(super) fn assert_guarantees(&self, logs: [(&str, Log); 2]) -> String {
-        assert_eq!(self.unhandled(), 0);
         let events = self.0.lock();
         let checked = events.results.check(logs).unwrap_or_else(|violation| panic!("{violation}"));
-        let mut partitions = BTreeMap::new();
-        let mut previous = BTreeMap::new();
+
+        let first_calls =
+            Guarantees::of_group("both members", &[Check::NoLoss, Check::KeyOrder, Check::FixedPartition]);
+        let mut handled = BTreeMap::new();
         for (number, receipt) in &events.acknowledged {
-            let first = *partitions.entry((number % KEYS, &receipt.cluster)).or_insert(receipt.partition);
-            assert_eq!(receipt.partition, first, "message {number} has left the partition of its key");
-            let at = events.first_calls[number];
-            assert!(previous.insert(number % KEYS, at) <= Some(at), "message {number} was handled too early");
+            let (cluster, partition) = (receipt.cluster.to_string(), receipt.partition);
+            let record =
+                record(*number, Position { cluster, partition, offset: receipt.offset.unwrap_or(-1) });
+            first_calls.acknowledged(&record);
+            handled.extend(events.first_calls.get(number).map(|time| ((time, number), record)));
         }
-        for (number, places) in &events.places {
-            assert_eq!(places.len(), 1, "message {number} was stored twice: {places:?}");
+        for record in handled.values() {
+            first_calls.handling(record).done();
         }
+        first_calls.assert_holds();
+
+        let copies = Guarantees::of_group("the SDK member", &[Check::NoCopies]);
+        for record in &events.sdk_calls {
+            copies.handling(record).done();
+        }
+        copies.assert_holds();
+
         // A handler may have received a record that was later erased with its master's log.
         for number in &events.not_sent {
             assert!(!events.first_calls.contains_key(number), "message {number} was reported as not sent");
         }
-        assert!(events.java_calls > 0 && events.sdk_calls > 0);
+        assert!(events.java_calls > 0 && !events.sdk_calls.is_empty());
         format!(
             "{checked}; {} calls in the SDK and {} in Java, of which {} were repeats",
-            events.sdk_calls,
+            events.sdk_calls.len(),
             events.java_calls,
-            events.sdk_calls + events.java_calls - events.first_calls.len()
+            events.sdk_calls.len() + events.java_calls - events.first_calls.len()
         )
     }
+}
+
+fn record(number: usize, at: Position) -> Record {
+    let stream = Stream { producer: "campaign".to_owned(), key: format!("key-{}", number % KEYS) };
+    Record { stream, number: number as u64, at }
 }

@@ -34,6 +34,21 @@ pub struct Position {
     pub offset: i64,
 }
 
+/// The way in which a handled message departs from "once and in order".
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Anomaly {
+    /// The same record was handled before.
+    Redelivered,
+    /// Another record with the same message was handled before.
+    Copied,
+    /// A later message of its stream was handled before.
+    Reordered {
+        /// The highest such number.
+        after: u64,
+    },
+}
+
 /// Returns the payload for message `number` of `producer`, which [`read_stamp`] parses.
 pub fn stamp(producer: &str, number: u64) -> String {
     format!("zms {number} {producer}")
@@ -85,18 +100,33 @@ impl Checker {
 
     /// Records that message `number`, read at `at`, was handled.
     pub fn handled(&mut self, stream: &Stream, number: u64, at: &Position) {
+        let anomaly = self.anomaly_of(stream, number, at);
         let state = self.state(stream);
         let highest = state.handled.last();
-        let first_time = state.handled.insert(number);
-        let read_before = state.read_past(at);
+        state.handled.insert(number);
+        let read_to = state.read_to.entry((at.cluster.clone(), at.partition)).or_insert(at.offset);
+        *read_to = at.offset.max(*read_to);
 
         let example = || Example { stream: stream.clone(), number, at: Some(at.clone()), highest };
-        match (first_time, read_before) {
-            (false, true) => self.redelivered.add(example),
-            (false, false) => self.copied.add(example),
-            (true, _) if highest.is_some_and(|highest| number < highest) => self.reordered.add(example),
-            (true, _) => {}
+        match anomaly {
+            Some(Anomaly::Redelivered) => self.redelivered.add(example),
+            Some(Anomaly::Copied) => self.copied.add(example),
+            Some(Anomaly::Reordered { .. }) => self.reordered.add(example),
+            None => {}
         }
+    }
+
+    /// Returns the anomaly that [`handled`](Self::handled) would record. A fault campaign permits some of them.
+    #[doc(hidden)]
+    pub fn anomaly_of(&self, stream: &Stream, number: u64, at: &Position) -> Option<Anomaly> {
+        let state = self.streams.get(stream)?;
+        if !state.handled.contains(number) {
+            let later = state.handled.last().filter(|highest| number < *highest);
+            return later.map(|after| Anomaly::Reordered { after });
+        }
+        let read_to = state.read_to.get(&(at.cluster.clone(), at.partition));
+        let was_read_before = read_to.is_some_and(|read_to| at.offset <= *read_to);
+        Some(if was_read_before { Anomaly::Redelivered } else { Anomaly::Copied })
     }
 
     /// Returns the number of acknowledged messages that have not been handled.
@@ -126,16 +156,6 @@ impl Checker {
 
     fn state(&mut self, stream: &Stream) -> &mut StreamState {
         self.streams.entry(stream.clone()).or_default()
-    }
-}
-
-impl StreamState {
-    /// Records a read, and returns whether that offset or a later one was read before.
-    fn read_past(&mut self, at: &Position) -> bool {
-        let read_to = self.read_to.entry((at.cluster.clone(), at.partition)).or_insert(i64::MIN);
-        let before = at.offset <= *read_to;
-        *read_to = at.offset.max(*read_to);
-        before
     }
 }
 
