@@ -3,6 +3,8 @@
 //! [`ZooKeeper`] is the production implementation.
 
 mod direct;
+#[cfg(test)]
+pub(crate) mod faulty;
 mod listeners;
 mod memory;
 mod path;

@@ -11,3 +11,5 @@ pub(crate) mod runtime;
 pub(crate) mod serialize;
 pub(crate) mod thread;
 pub(crate) mod timeout;
+#[cfg(test)]
+pub(crate) mod wait;

@@ -52,9 +52,10 @@ fn start(name: &str) -> Runtime {
 
 #[cfg(test)]
 mod tests {
-    use tokio::{sync::oneshot, time::timeout};
+    use tokio::sync::oneshot;
 
     use super::*;
+    use crate::util::wait::eventually_async;
 
     #[tokio::test]
     async fn a_runtime_ends_with_its_last_task() {
@@ -62,11 +63,6 @@ mod tests {
         let (runtime, task) = on_own_runtime(async { (Handle::current(), tokio::spawn(finished)) }).await;
         finish.send(7).unwrap();
         assert_eq!(task.await.unwrap(), Ok(7));
-        let ended = async {
-            while runtime.spawn(async {}).await.is_ok() {
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        timeout(Duration::from_secs(60), ended).await.unwrap();
+        eventually_async("the runtime has ended", async || runtime.spawn(async {}).await.is_err()).await;
     }
 }

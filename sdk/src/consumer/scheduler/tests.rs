@@ -5,20 +5,13 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 use crossbeam_channel::bounded;
 
 use super::*;
+use crate::util::wait::await_that;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 const PARALLELISM: usize = 2;
 
 fn scheduler() -> Arc<Scheduler> {
     Arc::new(Scheduler::new(PARALLELISM))
-}
-
-fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "not within {TIMEOUT:?}: {what}");
-        thread::sleep(Duration::from_millis(1));
-    }
 }
 
 /// A task that calls a function whenever it is woken. It ends when this value is dropped.
@@ -61,10 +54,10 @@ fn sleeping_tasks_share_threads_that_end_with_the_last_task() {
     let (scheduler, steps) = (scheduler(), Arc::default());
     for round in 1..=2 {
         let tasks: Vec<_> = (0..400).map(|_| Repeating::counting(&scheduler, &steps)).collect();
-        until("every task has run", || steps.load(SeqCst) == round * 400);
-        until("few threads remain", || scheduler.threads() <= PARALLELISM + 1);
+        await_that("every task has run", || steps.load(SeqCst) == round * 400);
+        await_that("few threads remain", || scheduler.threads() <= PARALLELISM + 1);
         drop(tasks);
-        until("all threads have ended", || scheduler.threads() == 0);
+        await_that("all threads have ended", || scheduler.threads() == 0);
     }
 }
 
@@ -94,7 +87,7 @@ fn no_wake_up_is_lost() {
 fn a_sleep_ends_at_its_deadline_although_another_is_longer() {
     let (scheduler, steps) = (scheduler(), Arc::default());
     let _long = Repeating::counting(&scheduler, &steps);
-    until("the first task has run", || steps.load(SeqCst) == 1);
+    await_that("the first task has run", || steps.load(SeqCst) == 1);
     let (sender, ended) = bounded(1);
     let deadline = Instant::now() + Duration::from_millis(20);
     let body = |sleeper: Sleeper| async move {
@@ -117,12 +110,12 @@ fn blocked_tasks_do_not_stop_another_and_their_threads_end_afterwards() {
     let _blocked: Vec<_> = (0..50).map(block).collect();
     let other = Repeating::counting(&scheduler, &steps);
     for step in 1..=3 {
-        until("the other task runs", || steps.load(SeqCst) == step);
+        await_that("the other task runs", || steps.load(SeqCst) == step);
         other.wakeup.notify();
     }
     assert!(scheduler.threads() > 50);
     drop(release);
-    until("surplus threads have ended although a task keeps running", || {
+    await_that("surplus threads have ended although a task keeps running", || {
         other.wakeup.notify();
         scheduler.threads() <= PARALLELISM + 1
     });
@@ -158,7 +151,7 @@ fn a_panic_unwinds_its_own_task_only() {
 
     let (scheduler, steps) = (scheduler(), Arc::default());
     let other = Repeating::counting(&scheduler, &steps);
-    until("the other task has run", || steps.load(SeqCst) == 1);
+    await_that("the other task has run", || steps.load(SeqCst) == 1);
     let (sender, dropped) = bounded(1);
     let body = |sleeper: Sleeper| async move {
         let _guard = Guard(sender);
@@ -168,9 +161,9 @@ fn a_panic_unwinds_its_own_task_only() {
     scheduler.spawn(&Wakeup::default(), body).unwrap();
     assert_eq!(dropped.recv_timeout(TIMEOUT), Ok(true));
     other.wakeup.notify();
-    until("the other task runs again", || steps.load(SeqCst) == 2);
+    await_that("the other task runs again", || steps.load(SeqCst) == 2);
     drop(other);
-    until("all threads have ended", || scheduler.threads() == 0);
+    await_that("all threads have ended", || scheduler.threads() == 0);
 }
 
 #[test]

@@ -68,7 +68,7 @@ async fn edits_after_the_cutover_block_nothing() {
 #[tokio::test(start_paused = true)]
 async fn a_migration_does_not_start_if_its_target_is_removed_after_the_checks() {
     let deployment = Deployment::new().await;
-    let slow = Arc::new(FaultyRegistry::after(0, &deployment.registry));
+    let slow = FaultyRegistry::dying_after(0, &deployment.registry);
     let run = deployment.migrator_with(Arc::clone(&slow) as _).start(&topic("orders"), to_b());
     slow.died.notified().await;
     deployment.admin().remove_cluster(&cluster("b"), Safety::Checked).await.unwrap();
@@ -80,7 +80,7 @@ async fn a_migration_does_not_start_if_its_target_is_removed_after_the_checks() 
 #[tokio::test(start_paused = true)]
 async fn a_cluster_stays_if_a_migration_starts_during_its_removal() {
     let deployment = Deployment::new().await;
-    let slow = Arc::new(FaultyRegistry::after(0, &deployment.registry));
+    let slow = FaultyRegistry::dying_after(0, &deployment.registry);
     let (admin, target) = (Admin::new(Arc::clone(&slow) as _), cluster("b"));
     let start = async {
         slow.died.notified().await;

@@ -8,7 +8,6 @@ mod cluster;
 mod edits;
 mod failing;
 mod failover;
-mod faulty_registry;
 mod fence_acks;
 mod groups;
 mod java;
@@ -33,7 +32,6 @@ use self::{
     brokers::{Brokers, Topic},
     clients::{gated_producer, member, producer},
     failing::Request,
-    faulty_registry::FaultyRegistry,
 };
 use super::*;
 use crate::{
@@ -41,8 +39,10 @@ use crate::{
     engine::{Engines, FailureKind},
     registry::{
         MemoryRegistry,
+        faulty::FaultyRegistry,
         port::{Registry, SharedRegistry},
     },
+    util::wait::eventually_async,
 };
 
 /// The limit of every wait, on the paused clock. It is longer than any migration in these tests.
@@ -86,16 +86,6 @@ async fn next_progress(
     };
     let outcome = tokio::time::timeout(WAIT_LIMIT, reached).await;
     outcome.unwrap_or_else(|_| panic!("the migration does not advance: {:?}", run.progress()))
-}
-
-/// Polls for a condition. The test must keep it true, because a passing state can fall between two polls.
-async fn eventually(what: &str, condition: impl AsyncFn() -> bool) {
-    let polling = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(5)).await;
-        }
-    };
-    assert!(tokio::time::timeout(WAIT_LIMIT, polling).await.is_ok(), "timed out waiting until {what}");
 }
 
 async fn await_phase(run: &mut MigrationHandle, phase: Phase) {
@@ -199,7 +189,7 @@ impl Deployment {
         let is_fenced = async || {
             migrator.status(&topic("orders")).await.unwrap().is_some_and(|it| it.phase == Phase::Fence)
         };
-        eventually("producers are asked to pause", is_fenced).await;
+        eventually_async("producers are asked to pause", is_fenced).await;
     }
 
     async fn switch_in_console(&self, target: &str) {

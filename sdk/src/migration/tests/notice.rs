@@ -42,7 +42,7 @@ async fn an_unreadable_record_hides_no_other_migration() {
     let migrator = deployment.migrator();
     let run = migrator.start(&topic("orders"), to_b());
     // The group has no consumers, so the migration of `orders` does not end.
-    eventually("both are listed", async || migrator.running().await.unwrap().len() == 2).await;
+    eventually_async("both are listed", async || migrator.running().await.unwrap().len() == 2).await;
     let found = migrator.running().await.unwrap();
     let topics: Vec<_> = found.iter().map(|progress| progress.topic.as_str()).collect();
     assert_eq!(topics, ["orders", "refunds"]);

@@ -93,8 +93,7 @@ async fn no_transaction_has_to_hold_all_groups() {
                 deployment.registry.shared().create(&path, entry.encode()).await.unwrap();
             }
         };
-        let migrator =
-            || deployment.migrator_with(Arc::new(FaultyRegistry::limited(30, &deployment.registry)));
+        let migrator = || deployment.migrator_with(FaultyRegistry::limited(30, &deployment.registry));
         add_groups("early").await;
         await_phase(&mut migrator().start(&orders, to_b()), Phase::Fence).await;
         add_groups("late").await;

@@ -18,7 +18,7 @@ async fn a_run_killed_at_any_write_can_be_resumed() {
 async fn is_killed_after(writes: usize, mode: &Mode) -> bool {
     let deployment = Deployment::caught_up().await;
     let _producer = producer(&deployment, "p1");
-    let registry = Arc::new(FaultyRegistry::after(writes, &deployment.registry));
+    let registry = FaultyRegistry::dying_after(writes, &deployment.registry);
     let migrator = deployment.migrator_with(Arc::clone(&registry) as SharedRegistry);
     let run = migrator.start(&topic("orders"), to_b().mode(mode.clone()));
     let is_killed = tokio::select! {

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::*;
 
@@ -66,12 +66,18 @@ impl JavaGroup {
 
     async fn await_group_on(&self, name: &str) {
         let admin = self.deployment.admin();
-        until(async || admin.group(&group("billing")).await.unwrap().cluster == cluster(name)).await;
+        eventually_async("the group has moved", async || {
+            admin.group(&group("billing")).await.unwrap().cluster == cluster(name)
+        })
+        .await;
     }
 
     async fn await_verification(&self) {
         let migrator = self.migrator();
-        until(async || !migrator.history(&topic("orders")).await.unwrap().is_empty()).await;
+        eventually_async("the migration has ended", async || {
+            !migrator.history(&topic("orders")).await.unwrap().is_empty()
+        })
+        .await;
     }
 
     async fn consumer_status(&self) -> CheckStatus {
@@ -89,15 +95,6 @@ impl JavaGroup {
 
 fn registration(consumer: u32) -> String {
     format!("/zms/consumergroup/billing/10.0.0.1||DEFAULT_CONSUMER||1.0.0||t||{consumer}")
-}
-
-async fn until(condition: impl AsyncFn() -> bool) {
-    let poll = async {
-        while !condition().await {
-            sleep(SECOND / 10).await;
-        }
-    };
-    timeout(600 * SECOND, poll).await.unwrap();
 }
 
 async fn assert_unverified(run: MigrationHandle, words: &str) {
@@ -215,7 +212,7 @@ async fn a_scale_down_during_the_switch_is_a_warning() {
 async fn a_scale_down_before_or_after_the_switch_causes_no_wait() {
     let java = JavaGroup::new(3).await;
     let run = java.migrator().start(&topic("orders"), to_b().accept_legacy());
-    until(async || run.progress().phase == Phase::Drain).await;
+    eventually_async("the groups drain", async || run.progress().phase == Phase::Drain).await;
     java.unregister(2).await;
     java.deployment.billing_catches_up();
     java.await_group_on("b").await;

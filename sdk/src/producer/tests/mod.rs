@@ -44,6 +44,7 @@ use crate::{
     engine::{FailureKind, Outcome},
     message::{Message, Receipt},
     routing::sink::TopicSink,
+    util::wait::{until, within},
 };
 
 type SendTask = JoinHandle<Result<Receipt, SendError>>;
@@ -279,20 +280,6 @@ async fn cluster_of(send: SendTask) -> String {
 fn assert_closed(error: SendError) -> Message {
     assert!(matches!(error, SendError::Closed { .. }), "{error}");
     error.into_message().unwrap()
-}
-
-/// Polls until the condition holds.
-async fn until(mut condition: impl FnMut() -> bool) {
-    within(Duration::from_secs(600), async {
-        while !condition() {
-            sleep(Duration::from_millis(1)).await;
-        }
-    })
-    .await;
-}
-
-async fn within<T>(limit: Duration, future: impl Future<Output = T>) -> T {
-    tokio::time::timeout(limit, future).await.expect("timed out")
 }
 
 fn texts(fixture: &Fixture) -> Vec<String> {

@@ -4,8 +4,8 @@ use std::{sync::atomic::Ordering, time::Duration};
 
 use zms_core::routing::route::Traffic;
 
-use super::support::{Operator, Service, Sink, config, eventually, settle, topic};
-use crate::registry::port::Registry;
+use super::support::{Operator, Service, Sink, config, settle, topic};
+use crate::{registry::port::Registry, util::wait::eventually};
 
 #[tokio::test(start_paused = true)]
 async fn a_topic_that_is_slow_to_switch_does_not_delay_another() {

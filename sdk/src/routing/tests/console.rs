@@ -4,10 +4,13 @@ use std::sync::Arc;
 
 use zms_core::metadata::name::ClusterName;
 
-use super::support::{FaultyRegistry, LIMIT, Operator, Service, config, group, settle, topic};
+use super::support::{LIMIT, Operator, Service, config, group, settle, topic};
 use crate::{
     admin::{Admin, AdminError, BackupState, ClusterMeta, EntryName, Format, Safety, StatisticsLogger},
-    registry::port::{Registry, RegistryError},
+    registry::{
+        faulty::FaultyRegistry,
+        port::{Registry, RegistryError},
+    },
     routing::{ResolveError, RoutingConfig},
 };
 

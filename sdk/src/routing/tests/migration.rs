@@ -10,8 +10,11 @@ use zms_core::{
     routing::route::Traffic,
 };
 
-use super::support::{Operator, Service, Sink, config, eventually, eventually_async, group, settle};
-use crate::registry::{Fault, port::Registry};
+use super::support::{Operator, Service, Sink, config, group, settle};
+use crate::{
+    registry::{Fault, port::Registry},
+    util::wait::{eventually, eventually_async},
+};
 
 const RECORD: &str = "/zms/migration/t";
 

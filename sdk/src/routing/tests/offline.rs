@@ -6,8 +6,12 @@ use tempfile::TempDir;
 use tokio::time::Instant;
 use zms_core::routing::route::Source;
 
-use super::support::{FaultyRegistry, Operator, Service, Sink, config, eventually, group, topic};
-use crate::routing::{ResolveError, RoutingConfig};
+use super::support::{Operator, Service, Sink, config, group, topic};
+use crate::{
+    registry::faulty::FaultyRegistry,
+    routing::{ResolveError, RoutingConfig},
+    util::wait::eventually,
+};
 
 const FILE: &str = "snapshot.json";
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use zms_core::migration::registration::{RegistrationData, RegistrationName, Role};
 
-use super::support::{Operator, Service, Sink, config, eventually, settle, topic};
-use crate::registry::port::Registry;
+use super::support::{Operator, Service, Sink, config, settle, topic};
+use crate::{registry::port::Registry, util::wait::eventually};
 
 #[tokio::test(start_paused = true)]
 async fn changes_during_an_outage_are_adopted_after_the_reconnect() {

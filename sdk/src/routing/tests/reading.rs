@@ -1,14 +1,18 @@
 //! The read order, and names that do not resolve.
 
-use std::{sync::Arc, sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 
 use tokio::time::Instant;
 use zms_core::routing::route::{Source, Traffic};
 
-use super::support::{Operator, Service, Sink, config, eventually, group, settle, topic};
+use super::support::{Operator, Service, Sink, config, group, settle, topic};
 use crate::{
     registry::port::RegistryError,
     routing::{ResolveError, RoutingConfig},
+    util::wait::eventually,
 };
 
 /// The registry calls of one round for topic `t`.

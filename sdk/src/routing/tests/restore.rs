@@ -10,9 +10,12 @@ use zms_core::{
 
 use super::{
     offline::{earlier_process, with_snapshot},
-    support::{Operator, Service, Sink, eventually, eventually_async, group, settle, topic},
+    support::{Operator, Service, Sink, group, settle, topic},
 };
-use crate::registry::port::Registry;
+use crate::{
+    registry::port::Registry,
+    util::wait::{eventually, eventually_async},
+};
 
 const MOVED: &str = r#"{"schema":1,"id":"m","phase":"idle","from":"a","to":"b","history":[{"id":"m","end":"moved","at":100}]}"#;
 

@@ -1,7 +1,6 @@
-//! Test fixtures: a registry that records calls and injects faults, and a sink that records routes.
+//! Test fixtures: an operator, a service, and a sink that records routes.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -11,38 +10,23 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Semaphore, watch};
 use zms_core::{
-    metadata::{
-        ChangeId,
-        name::{GroupName, TopicName},
-    },
+    metadata::name::{GroupName, TopicName},
     routing::route::TopicRoute,
 };
 
 use crate::{
     registry::{
         MemoryRegistry,
-        port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SharedRegistry},
+        faulty::FaultyRegistry,
+        port::{BoxFuture, Registry, SharedRegistry},
     },
     routing::{MigrationWriter, ResolveError, Router, RoutingConfig, TopicLease, sink::TopicSink},
+    util::wait::{eventually, eventually_async},
 };
 
 pub(super) const LIMIT: Duration = Duration::from_secs(120);
-
-/// Waits until `condition` holds. Fails the test after two minutes of virtual time.
-pub(super) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    eventually_async(what, async || condition()).await;
-}
-
-pub(super) async fn eventually_async(what: &str, mut condition: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !condition().await {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    assert!(tokio::time::timeout(LIMIT, wait).await.is_ok(), "timed out waiting for {what}");
-}
 
 /// Lets all pending work run, without reaching the periodic re-read.
 pub(super) async fn settle() {
@@ -143,180 +127,9 @@ impl Service {
     }
 }
 
-/// A registry wrapper that records calls and injects faults.
-#[derive(Debug, Default)]
-pub(super) struct FaultyRegistry {
-    pub(super) inner: MemoryRegistry,
-    calls: Mutex<Vec<String>>,
-    stalled: Mutex<BTreeSet<String>>,
-    answers: Mutex<BTreeMap<String, Result<Option<Node>, RegistryError>>>,
-    expire_at: Mutex<Option<(String, String)>>,
-    refuse_registration: AtomicBool,
-    lose_events: AtomicBool,
-    released: Notify,
-    in_flight: AtomicUsize,
-    pub(super) max_in_flight: AtomicUsize,
-}
-
 impl FaultyRegistry {
-    pub(super) fn new(inner: MemoryRegistry) -> Arc<Self> {
-        Arc::new(Self { inner, ..Self::default() })
-    }
-
     pub(super) fn router(self: &Arc<Self>, config: RoutingConfig) -> Arc<Router> {
         Router::start(Arc::clone(self) as SharedRegistry, config)
-    }
-
-    /// Returns the calls so far, such as `watch /zms/topic/t`. Omits registration names and unwatched reads of backups.
-    pub(super) fn calls(&self) -> Vec<String> {
-        self.calls.lock().clone()
-    }
-
-    pub(super) fn forget_calls(&self) {
-        self.calls.lock().clear();
-    }
-
-    /// Reads of `path` wait until [`FaultyRegistry::release`].
-    pub(super) fn stall(&self, path: &str) {
-        self.stalled.lock().insert(path.to_owned());
-    }
-
-    pub(super) fn release(&self) {
-        self.stalled.lock().clear();
-        self.released.notify_waiters();
-    }
-
-    /// Makes reads of `path` return `answer`, like a lagging or failing server.
-    pub(super) fn answer(&self, path: &str, answer: Result<Option<Node>, RegistryError>) {
-        self.answers.lock().insert(path.to_owned(), answer);
-    }
-
-    pub(super) fn answer_truly(&self) {
-        self.answers.lock().clear();
-    }
-
-    /// The session expires right before the next read of `path`, and reads of `stalled` wait from then on.
-    pub(super) fn expire_at(&self, path: &str, stalled: &str) {
-        *self.expire_at.lock() = Some((path.to_owned(), stalled.to_owned()));
-    }
-
-    pub(super) fn refuse_registration(&self, refuse: bool) {
-        self.refuse_registration.store(refuse, Ordering::SeqCst);
-    }
-
-    /// Drops all events for listeners that are added from now on.
-    pub(super) fn lose_events(&self) {
-        self.lose_events.store(true, Ordering::SeqCst);
-    }
-
-    fn note(&self, call: &str, path: &str) {
-        self.calls.lock().push(format!("{call} {path}"));
-    }
-
-    async fn wait_while_stalled(&self, path: &str) {
-        loop {
-            let released = self.released.notified();
-            if !self.stalled.lock().contains(path) {
-                return;
-            }
-            released.await;
-        }
-    }
-
-    async fn faulty_watch(&self, path: &str) -> Result<Option<Node>, RegistryError> {
-        self.note("watch", path);
-        let expired = self.expire_at.lock().take_if(|(at, _)| at == path);
-        if let Some((_, stalled)) = expired {
-            self.inner.expire_session();
-            self.stall(&stalled);
-        }
-        self.wait_while_stalled(path).await;
-        tokio::task::yield_now().await;
-        let read = self.inner.watch(path).await;
-        let answer = self.answers.lock().get(path).cloned();
-        answer.unwrap_or(read)
-    }
-}
-
-impl Registry for FaultyRegistry {
-    fn read<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
-        if !path.starts_with(zms_core::metadata::path::SETTINGS) {
-            self.note("read", path);
-        }
-        if let Some(answer) = self.answers.lock().get(path).cloned() {
-            return Box::pin(async { answer });
-        }
-        self.inner.read(path)
-    }
-
-    fn watch<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Node>, RegistryError>> {
-        Box::pin(async move {
-            let in_flight = self.in_flight.fetch_add(1, Ordering::SeqCst) + 1;
-            self.max_in_flight.fetch_max(in_flight, Ordering::SeqCst);
-            let answer = self.faulty_watch(path).await;
-            self.in_flight.fetch_sub(1, Ordering::SeqCst);
-            answer
-        })
-    }
-
-    fn children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<Vec<String>>, RegistryError>> {
-        self.inner.children(path)
-    }
-
-    fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>> {
-        self.inner.create(path, data)
-    }
-
-    fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
-        self.inner.created(path)
-    }
-
-    fn set<'a>(
-        &'a self,
-        path: &'a str,
-        data: Bytes,
-        version: i32,
-    ) -> BoxFuture<'a, Result<i32, RegistryError>> {
-        self.inner.set(path, data, version)
-    }
-
-    fn delete<'a>(&'a self, path: &'a str, version: i32) -> BoxFuture<'a, Result<(), RegistryError>> {
-        self.inner.delete(path, version)
-    }
-
-    fn commit(&self, ops: Vec<Op>) -> BoxFuture<'_, Result<(), RegistryError>> {
-        self.inner.commit(ops)
-    }
-
-    fn register<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<u64, RegistryError>> {
-        let parent = path.rsplit_once('/').expect("a path").0;
-        self.note("register", parent);
-        if self.refuse_registration.load(Ordering::SeqCst) {
-            return Box::pin(async move { Err(RegistryError::Denied { path: path.to_owned() }) });
-        }
-        self.inner.register(path, data)
-    }
-
-    fn unregister<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
-        self.note("unregister", path.rsplit_once('/').expect("a path").0);
-        Box::pin(async move {
-            self.wait_while_stalled("unregister").await;
-            self.inner.unregister(path).await
-        })
-    }
-
-    fn listen(&self, listener: std::sync::Weak<dyn ChangeListener>) {
-        if !self.lose_events.load(Ordering::SeqCst) {
-            self.inner.listen(listener);
-        }
-    }
-
-    fn session(&self) -> watch::Receiver<Session> {
-        self.inner.session()
-    }
-
-    fn close(&self) -> BoxFuture<'_, ()> {
-        self.inner.close()
     }
 }
 

@@ -31,6 +31,7 @@ use crate::{
         },
     },
     engine::RecordsBuilder,
+    util::wait::await_that,
 };
 
 /// Reached only when a test fails.
@@ -108,11 +109,7 @@ impl TestPool {
     }
 
     fn wait(&self, what: &str, condition: impl Fn(&Self) -> bool) {
-        let until = Instant::now() + TIMEOUT;
-        while !condition(self) {
-            assert!(Instant::now() < until, "not within {TIMEOUT:?}: {what}");
-            std::thread::sleep(Duration::from_micros(100));
-        }
+        await_that(what, || condition(self));
     }
 }
 

@@ -3,6 +3,7 @@
 use std::sync::atomic::AtomicBool;
 
 use super::*;
+use crate::util::wait::eventually_async;
 
 #[tokio::test(start_paused = true)]
 async fn a_close_during_a_fence_ends_in_time_and_deregisters_when_drained() {
@@ -40,12 +41,8 @@ async fn a_handle_dropped_in_a_fence_stays_registered_until_nothing_is_in_flight
     assert_eq!(operator.children(TOPIC).await.unwrap().unwrap().len(), 1, "the message is still in flight");
     engine.pump();
     assert_eq!(cluster_of(in_flight).await, "a");
-    within(Duration::from_secs(600), async {
-        while operator.children(TOPIC).await.unwrap() != Some(Vec::new()) {
-            sleep(Duration::from_millis(10)).await;
-        }
-    })
-    .await;
+    let is_gone = async || operator.children(TOPIC).await.unwrap() == Some(Vec::new());
+    eventually_async("the registration is gone", is_gone).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

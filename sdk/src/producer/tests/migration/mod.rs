@@ -17,6 +17,7 @@ use crate::{
         port::{Op, Registry},
     },
     routing::{Router, RoutingConfig, TopicLease},
+    util::wait::eventually_some,
 };
 
 const RECORD: &str = "/zms/migration/orders";
@@ -105,15 +106,7 @@ impl MigrationFixture {
     }
 
     async fn until_registration(&self, matches: impl Fn(&RegistrationData) -> bool) -> RegistrationData {
-        within(Duration::from_secs(600), async {
-            loop {
-                match self.registration().await {
-                    Some(registration) if matches(&registration) => return registration,
-                    _ => sleep(Duration::from_millis(5)).await,
-                }
-            }
-        })
-        .await
+        eventually_some("the registration matches", async || self.registration().await.filter(&matches)).await
     }
 
     /// Starts a migration, and waits until the producer is ready.
