@@ -1,13 +1,10 @@
-//! Runs `zmsctl` as an operator does. [`Operator`] has a registry of its own, and [`Deployment`] adds a topic
-//! with its clusters.
+//! Runs `zmsctl` as an operator does.
 
 #![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
 
 mod assertions;
-mod deployment;
 pub mod http;
 mod operator;
-mod plain_job;
 mod pool;
 mod repeating;
 mod server;
@@ -18,12 +15,14 @@ mod statistics;
 
 pub use self::{
     assertions::{assert_contains, assert_found, check},
-    deployment::{Deployment, QUICK, QUICK_ARGS},
     operator::Operator,
     pool::Pool,
     repeating::Repeating,
     server::Server,
-    setup::{RETIRE, commit_on_a, deployment, letter, migrate_to, migrate_with, pool_with_a_full_cluster},
+    setup::{
+        QUICK, QUICK_ARGS, RETIRE, commit_on_a, deployment, letter, migrate_to, migrate_with,
+        pool_with_a_full_cluster,
+    },
     shared_cluster::{cluster_a, messages_of, sdk_admin},
     shell::Shell,
     statistics::{add_statistics_topics, row},

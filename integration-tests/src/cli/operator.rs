@@ -20,6 +20,7 @@ use crate::{
 };
 
 /// Runs `zmsctl` on one registry.
+#[derive(Debug)]
 pub struct Operator {
     /// The connection string, with a chroot of its own on the shared server.
     pub registry: String,

@@ -4,15 +4,18 @@ use std::{fmt::Write as _, thread};
 
 use serde_json::Value;
 
-use super::{Deployment, Operator};
-use crate::services::{KafkaBuilder, KafkaCluster};
+use super::Operator;
+use crate::{
+    deployment::Deployment,
+    services::{KafkaBuilder, KafkaCluster},
+};
 
 /// The clusters `a`, `b` and `c` in the pool `main`. Their brokers create no missing topics.
 pub struct Pool {
     /// The clusters, in the order of their names.
     pub clusters: [KafkaCluster; 3],
     /// Runs commands on the pool's registry.
-    pub fixture: Deployment<'static>,
+    pub fixture: Deployment,
 }
 
 impl Pool {
@@ -21,7 +24,7 @@ impl Pool {
         let starting =
             builders.map(|it| thread::spawn(|| it.property("auto.create.topics.enable", "false").start()));
         let clusters = starting.map(|cluster| cluster.join().unwrap().unwrap());
-        let fixture = Deployment::on(Operator::new());
+        let fixture = Deployment::of(Operator::new());
         for (name, cluster) in ["a", "b", "c"].iter().zip(&clusters) {
             fixture.done(&format!(
                 "cluster add {name} --bootstrap {} --pool main {limits}",

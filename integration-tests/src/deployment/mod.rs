@@ -1,18 +1,21 @@
 //! A registry in `ZooKeeper` with real Kafka clusters, topics and groups, and [`Workload`]s that run on it.
 //!
-//! Everything goes through the SDK's public API. These helpers panic on failure, which fails the calling test.
+//! A test changes it through the SDK's public API or through `zmsctl`. These helpers panic on failure, which
+//! fails the calling test.
 
 pub mod cluster_lease;
+mod commands;
 mod handler_stats;
 mod load;
 mod load_producer;
 mod offsets;
+mod plain_job;
 mod stamp;
 mod traffic;
 mod workload;
 mod workload_handler;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use zms_sdk::admin::{Admin, Format, Safety};
@@ -21,6 +24,7 @@ use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
 use zms_sdk::spi::{SessionState, SharedRegistry};
 use zms_sdk::{ClusterName, GroupName, TopicName, Zms, ZmsBuilder};
 
+use crate::cli::Operator;
 use crate::proxy::Proxy;
 use crate::services::{KafkaCluster, Shared, ZooKeeperServer};
 use crate::wait::eventually;
@@ -38,17 +42,58 @@ pub use workload_handler::WorkloadHandler;
 /// The timeout for closing a handle.
 pub const CLOSE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The fixture for tests on real servers: a registry under its own chroot, and the clusters registered in it.
+/// The fixture for tests on real servers: a registry of its own, and the clusters registered in it.
 #[derive(Debug)]
 pub struct Deployment {
-    connect: String,
+    /// The operator who runs the commands.
+    pub operator: Operator,
+    /// A unique name for the test's topic. Only [`new`](Self::new) and [`create`](Self::create) create it.
+    pub topic: String,
     format: Format,
     clusters: Vec<(ClusterName, KafkaCluster)>,
+    /// Taken on first use, because the number of test users is limited.
+    user: OnceLock<String>,
+    /// Opened on first use, because some tests have a registry that is down or refuses such a session.
+    session: OnceLock<Session>,
+}
+
+/// The test's own connection to the registry.
+#[derive(Debug)]
+struct Session {
     registry: SharedRegistry,
     admin: Admin,
 }
 
+impl Session {
+    fn of(registry: ZooKeeper) -> Self {
+        let registry: SharedRegistry = Arc::new(registry);
+        Self { admin: Admin::new(Arc::clone(&registry)), registry }
+    }
+}
+
 impl Deployment {
+    /// Uses an empty registry, and no clusters.
+    pub fn empty() -> Self {
+        Self::of(Operator::new())
+    }
+
+    /// Uses the operator's registry, and no clusters.
+    pub fn of(operator: Operator) -> Self {
+        Self {
+            operator,
+            topic: Shared::unique("orders"),
+            format: Format::Json,
+            clusters: Vec::new(),
+            user: OnceLock::new(),
+            session: OnceLock::new(),
+        }
+    }
+
+    /// Names the source `a` and the target `b`, and leaves it to the test to register them.
+    pub fn between(operator: Operator, source: &KafkaCluster, target: &KafkaCluster) -> Self {
+        Self { clusters: named(&[("a", source), ("b", target)]), ..Self::of(operator) }
+    }
+
     /// Registers `clusters` in a new registry on `zookeeper`.
     ///
     /// # Panics
@@ -77,17 +122,12 @@ impl Deployment {
         init_logging();
         let connect = format!("{addresses}/{}", Shared::unique("deployment"));
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(&connect)).await.expect("ZooKeeper serves");
-        let registry: SharedRegistry = Arc::new(registry);
-        let admin = Admin::new(Arc::clone(&registry));
-        let mut known = Vec::new();
-        for (name, cluster) in clusters {
-            let name = ClusterName::new(*name).expect("a cluster's name");
-            let bootstrap = cluster.bootstrap();
-            let fill = |meta: &mut zms_sdk::admin::ClusterMeta| meta.bootstrap = bootstrap;
-            admin.add_cluster(&name, format, fill).await.expect("a new cluster is added");
-            known.push((name, (*cluster).clone()));
+        let (session, clusters) = (Session::of(registry), named(clusters));
+        for (name, cluster) in &clusters {
+            let fill = |meta: &mut zms_sdk::admin::ClusterMeta| meta.bootstrap = cluster.bootstrap();
+            session.admin.add_cluster(name, format, fill).await.expect("a new cluster is added");
         }
-        Self { connect, format, clusters: known, registry, admin }
+        Self { format, clusters, session: session.into(), ..Self::of(Operator { registry: connect }) }
     }
 
     /// Registers the clusters `a` and `b` that all tests of one binary share.
@@ -106,13 +146,13 @@ impl Deployment {
 
     /// Returns the connect string of the same registry at other comma-separated `addresses`.
     pub fn connect_string_at(&self, addresses: &str) -> String {
-        let chroot = self.connect.rsplit('/').next().unwrap_or_default();
+        let chroot = self.connect_string().rsplit('/').next().unwrap_or_default();
         format!("{addresses}/{chroot}")
     }
 
     /// Returns the registry's connect string, including the chroot.
     pub fn connect_string(&self) -> &str {
-        &self.connect
+        &self.operator.registry
     }
 
     /// Waits until the admin client is connected, for example after a registry outage.
@@ -120,18 +160,33 @@ impl Deployment {
     /// # Panics
     /// If it does not connect in time.
     pub async fn connected(&self) {
-        let session = self.registry.session();
+        let session = self.registry().session();
         eventually("the operator is connected", || session.borrow().state == SessionState::Connected).await;
     }
 
     /// Returns the admin client's connection to the registry.
     pub fn registry(&self) -> &SharedRegistry {
-        &self.registry
+        &self.session().registry
     }
 
     /// Returns the admin client.
     pub fn admin(&self) -> &Admin {
-        &self.admin
+        &self.session().admin
+    }
+
+    /// The first call blocks, unless an async constructor has connected.
+    fn session(&self) -> &Session {
+        self.session.get_or_init(|| Session::of(self.operator.connect()))
+    }
+
+    /// Returns the cluster that the topic starts on.
+    pub fn source(&self) -> &KafkaCluster {
+        &self.clusters[0].1
+    }
+
+    /// Returns the cluster that the topic migrates to.
+    pub fn target(&self) -> &KafkaCluster {
+        &self.clusters[1].1
     }
 
     /// Returns the clusters in the order of their registration.
@@ -143,15 +198,15 @@ impl Deployment {
     ///
     /// # Panics
     /// If a cluster or the registry rejects the topic.
-    pub async fn topic(&self, prefix: &str, partitions: i32) -> TopicName {
-        self.topic_on(&self.clusters[0].0, prefix, partitions).await
+    pub async fn add_topic(&self, prefix: &str, partitions: i32) -> TopicName {
+        self.add_topic_on(&self.clusters[0].0, prefix, partitions).await
     }
 
-    /// Like [`topic`](Self::topic), but registers the topic on `home`.
+    /// Like [`add_topic`](Self::add_topic), but registers the topic on `home`.
     ///
     /// # Panics
     /// If a cluster or the registry rejects the topic.
-    pub async fn topic_on(&self, home: &ClusterName, prefix: &str, partitions: i32) -> TopicName {
+    pub async fn add_topic_on(&self, home: &ClusterName, prefix: &str, partitions: i32) -> TopicName {
         let name = Shared::unique(prefix);
         for (_, cluster) in &self.clusters {
             let (cluster, name) = (cluster.clone(), name.clone());
@@ -159,7 +214,7 @@ impl Deployment {
             created.expect("creating does not panic").expect("a new topic is created");
         }
         let name = TopicName::new(name).expect("a topic's name");
-        self.admin.add_topic(&name, self.format, home, |_| ()).await.expect("a new topic is added");
+        self.admin().add_topic(&name, self.format, home, |_| ()).await.expect("a new topic is added");
         name
     }
 
@@ -167,9 +222,9 @@ impl Deployment {
     ///
     /// # Panics
     /// If a registry operation fails.
-    pub async fn group(&self, topic: &TopicName) -> GroupName {
+    pub async fn add_group(&self, topic: &TopicName) -> GroupName {
         let name = GroupName::new(Shared::unique("group")).expect("a group's name");
-        self.admin.add_group(&name, self.format, topic, |_| ()).await.expect("a new group is added");
+        self.admin().add_group(&name, self.format, topic, |_| ()).await.expect("a new group is added");
         name
     }
 
@@ -180,7 +235,7 @@ impl Deployment {
     pub async fn set_topic_cluster(&self, topic: &TopicName, cluster: &str) {
         let cluster = ClusterName::new(cluster).expect("a cluster's name");
         let change = |meta: &mut zms_sdk::admin::TopicMeta| meta.cluster = cluster.clone();
-        self.admin.set_topic(topic, Safety::Forced, change).await.expect("the topic is changed");
+        self.admin().set_topic(topic, Safety::Forced, change).await.expect("the topic is changed");
     }
 
     /// Switches a group to another cluster manually, without a migration.
@@ -190,7 +245,7 @@ impl Deployment {
     pub async fn set_group_cluster(&self, group: &GroupName, cluster: &str) {
         let cluster = ClusterName::new(cluster).expect("a cluster's name");
         let change = |meta: &mut zms_sdk::admin::GroupMeta| meta.cluster = cluster.clone();
-        self.admin.set_group(group, Safety::Forced, change).await.expect("the group is changed");
+        self.admin().set_group(group, Safety::Forced, change).await.expect("the group is changed");
     }
 
     /// Returns a query for the group's committed offsets on each cluster.
@@ -214,7 +269,11 @@ impl Deployment {
     pub fn builder(&self, instance: &str) -> ZmsBuilder {
         // A busy broker must not count as dead, since a switch that does not wait for it may reorder messages.
         let producer = ProducerOptions::new().switch_stall(Duration::from_secs(30));
-        Zms::builder().zookeeper(&self.connect).instance(instance).without_snapshot().producer(producer)
+        Zms::builder()
+            .zookeeper(self.connect_string())
+            .instance(instance)
+            .without_snapshot()
+            .producer(producer)
     }
 
     /// Connects a handle for one service instance.
@@ -224,6 +283,11 @@ impl Deployment {
     pub async fn open(&self, instance: &str) -> Zms {
         self.builder(instance).connect().await.expect("the registry is reachable")
     }
+}
+
+fn named(clusters: &[(&str, &KafkaCluster)]) -> Vec<(ClusterName, KafkaCluster)> {
+    let name_of = |name| ClusterName::new(name).expect("a cluster's name");
+    clusters.iter().map(|&(name, cluster)| (name_of(name), cluster.clone())).collect()
 }
 
 /// Sends the SDK's log to the test's output, filtered by `RUST_LOG`.

@@ -47,8 +47,8 @@ impl Workload {
     /// # Panics
     /// If the topic or the group cannot be created.
     pub async fn start_unwatched(deployment: &Deployment, partitions: i32, guarantees: &[Check]) -> Self {
-        let topic = deployment.topic("orders", partitions).await;
-        let group = deployment.group(&topic).await;
+        let topic = deployment.add_topic("orders", partitions).await;
+        let group = deployment.add_group(&topic).await;
         Self {
             queries: deployment.offset_queries(&topic, &group, partitions),
             ..Self::named(&[topic.as_str()], group.as_str(), guarantees).with_handler_time(|_| HANDLER_TIME)

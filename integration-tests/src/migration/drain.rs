@@ -43,7 +43,7 @@ pub async fn drain(
     busy: usize,
     settings: CoordinatorConfig,
 ) -> DrainReport {
-    let idle = stream::iter(busy..topics).map(|_| deployment.topic("idle", PARTITIONS));
+    let idle = stream::iter(busy..topics).map(|_| deployment.add_topic("idle", PARTITIONS));
     let _: Vec<_> = idle.buffer_unordered(CONCURRENCY).collect().await;
     let handles = [deployment.open("producers").await, deployment.open("members").await];
     let busy_topics =

@@ -40,8 +40,8 @@ pub struct JavaPause {
 /// # Panics
 /// When the migration fails or the group does not reach the target.
 pub async fn java_pause(deployment: &Deployment, switch: Switch, rate: u32) -> JavaPause {
-    let (connect, topic) = (deployment.connect_string(), deployment.topic("java", 8).await);
-    let group = deployment.group(&topic).await;
+    let (connect, topic) = (deployment.connect_string(), deployment.add_topic("java", 8).await);
+    let group = deployment.add_group(&topic).await;
     let consumers =
         [(); 2].map(|()| block_in_place(|| ZmsService::consumer(connect, group.as_str()).start()));
     let producer = block_in_place(|| ZmsService::producer(connect, topic.as_str()).rate(rate).start());

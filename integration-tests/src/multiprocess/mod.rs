@@ -64,10 +64,10 @@ impl ProcessWorkload {
     /// # Panics
     /// If the topic or a group cannot be created.
     pub async fn new(program: &Path, deployment: &Deployment, partitions: i32, groups: usize) -> Self {
-        let topic = deployment.topic("migrated", partitions).await;
+        let topic = deployment.add_topic("migrated", partitions).await;
         let mut names = Vec::new();
         for _ in 0..groups {
-            names.push(deployment.group(&topic).await);
+            names.push(deployment.add_group(&topic).await);
         }
         let directory = run_directory("workload").expect("a directory can be created");
         let mut journals = JournalSet::of_groups(names.iter().map(ToString::to_string));

@@ -4,7 +4,8 @@ use std::{fs, path::PathBuf};
 
 use zms_integration_tests::{
     child,
-    cli::{Deployment, Exited, Operator, assert_contains},
+    cli::{Exited, Operator, assert_contains},
+    deployment::Deployment,
     documents::{project, scripts},
     services::Shared,
     wait::await_that,
@@ -22,7 +23,7 @@ trait BackupSteps {
     fn follow_manual(&self, words: &str) -> Exited;
 }
 
-impl BackupSteps for Deployment<'_> {
+impl BackupSteps for Deployment {
     fn apply(&self, file: &str, flags: &[&str]) -> Exited {
         self.operator.feed(&[&["apply", "-"], flags].concat(), &self.expand(file))
     }

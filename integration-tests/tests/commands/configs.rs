@@ -1,11 +1,12 @@
 //! Every copy of a topic has its configs.
 
 use zms_integration_tests::{
-    cli::{Deployment, Exited, assert_contains, assert_found, deployment, migrate_to},
+    cli::{Exited, assert_contains, assert_found, deployment, migrate_to},
+    deployment::Deployment,
     services::Shared,
 };
 
-fn apply(fixture: &Deployment<'_>, table: &str, flags: &[&str]) -> Exited {
+fn apply(fixture: &Deployment, table: &str, flags: &[&str]) -> Exited {
     let file = fixture.expand(&format!("[topics.$T]\npartitions = 2\n{table}\n"));
     fixture.operator.feed(&[&["apply", "-"], flags].concat(), &file)
 }

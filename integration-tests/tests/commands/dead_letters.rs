@@ -8,7 +8,8 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, assert_contains, block_on, letter},
+    cli::{QUICK, assert_contains, block_on, letter},
+    deployment::Deployment,
     documents::scripts,
     kafka::{PlainRecord, REQUEST_TIMEOUT, client, read_records, write_records},
     services::Shared,
@@ -17,7 +18,7 @@ use zms_integration_tests::{
 use zms_sdk::{Delivery, Outcome, Zms};
 
 /// The topic `$T`, its group `$T`, and the group's dead-letter topic with two partitions.
-pub(super) fn deployment(options: &str) -> Deployment<'static> {
+pub(super) fn deployment(options: &str) -> Deployment {
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), options);
     fixture.done("group add $T --topic $T");
     fixture.done("topic create dlq.$T --cluster a --partitions 2 --register");
@@ -29,12 +30,12 @@ fn payloads(records: &[PlainRecord]) -> Vec<&str> {
 }
 
 #[track_caller]
-fn listed(fixture: &Deployment<'_>, options: &str) -> Vec<Value> {
+fn listed(fixture: &Deployment, options: &str) -> Vec<Value> {
     fixture.run(&format!("dlq list $T -o json {options}")).expect(0).json_lines()
 }
 
 #[track_caller]
-fn listed_payloads(fixture: &Deployment<'_>, options: &str) -> Value {
+fn listed_payloads(fixture: &Deployment, options: &str) -> Value {
     listed(fixture, options).iter().map(|letter| letter["payload"].clone()).collect()
 }
 

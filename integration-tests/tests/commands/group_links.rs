@@ -6,45 +6,46 @@ use std::time::SystemTime;
 use serde_json::{Value, json};
 use zms_integration_tests::{
     child::Exited,
-    cli::{Deployment, Operator, assert_contains, assert_found},
+    cli::{Operator, assert_contains, assert_found},
+    deployment::Deployment,
     kafka::{PlainRecord, write_records},
     services::Shared,
 };
 use zms_sdk::spi::Registry;
 
 /// Has the topic `$T` on a, and no group.
-fn deployment(options: &str) -> Deployment<'static> {
+fn deployment(options: &str) -> Deployment {
     Deployment::new(Shared::get().a(), Shared::get().b(), options)
 }
 
 #[track_caller]
-fn reports(fixture: &Deployment<'_>, line: &str, code: i32, words: &str) -> Exited {
+fn reports(fixture: &Deployment, line: &str, code: i32, words: &str) -> Exited {
     let ended = fixture.run(line).expect(code);
     assert_contains(&ended.stderr, &fixture.expand(words));
     ended
 }
 
 #[track_caller]
-fn show(fixture: &Deployment<'_>, entry: &str) -> Value {
+fn show(fixture: &Deployment, entry: &str) -> Value {
     fixture.run(&format!("{entry} -o json")).expect(0).json()
 }
 
 #[track_caller]
-fn assert_links(fixture: &Deployment<'_>, expected: [Option<&str>; 2]) {
+fn assert_links(fixture: &Deployment, expected: [Option<&str>; 2]) {
     let group = show(fixture, "group show $T");
     let expected = expected.map(|topic| topic.map(|topic| fixture.expand(topic)));
     assert_eq!(json!([group["retryTopic"], group["deadLetterTopic"]]), json!(expected));
 }
 
 /// Returns a fixture for another topic, with an empty registry.
-fn about(fixture: &Deployment<'_>, topic: &str) -> Deployment<'static> {
+fn about(fixture: &Deployment, topic: &str) -> Deployment {
     let mut other = Deployment::empty();
     other.topic = fixture.expand(topic);
     other
 }
 
 /// Stores retries that became due twenty minutes ago.
-fn store_retries(fixture: &Deployment<'_>, count: usize) {
+fn store_retries(fixture: &Deployment, count: usize) {
     let due = SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() - 1_200_000;
     let headers = vec![("__zms.retry.due".to_owned(), Some(due.to_string().into_bytes()))];
     let retry = PlainRecord { headers, ..PlainRecord::text("key", "failed") };
@@ -52,15 +53,15 @@ fn store_retries(fixture: &Deployment<'_>, count: usize) {
 }
 
 #[track_caller]
-fn assert_diagnosed(fixture: &Deployment<'_>, report: &Value, severity: &str, words: &str) {
+fn assert_diagnosed(fixture: &Deployment, report: &Value, severity: &str, words: &str) {
     assert_found(report, severity, &fixture.expand("group $T"), &fixture.expand(words));
 }
 
-fn doctor(fixture: &Deployment<'_>) -> Value {
+fn doctor(fixture: &Deployment) -> Value {
     fixture.run("doctor --topic $T -o json").json()
 }
 
-fn apply(fixture: &Deployment<'_>, options: &str, file: &str) -> Exited {
+fn apply(fixture: &Deployment, options: &str, file: &str) -> Exited {
     let line = format!("apply - {options}");
     fixture.operator.feed(&line.split_whitespace().collect::<Vec<_>>(), &fixture.expand(file))
 }

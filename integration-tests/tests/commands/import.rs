@@ -14,7 +14,8 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, Operator, REQUEST_TIMEOUT, admin, assert_contains, block_on, client},
+    cli::{Operator, REQUEST_TIMEOUT, admin, assert_contains, block_on, client},
+    deployment::Deployment,
     documents::scripts,
     kafka::consumer,
     services::{KafkaCluster, Shared},
@@ -234,7 +235,7 @@ fn a_thousand_topics_are_imported_and_restored() {
 #[test]
 fn a_topic_that_the_live_members_have_left_is_not_imported_for_their_group() {
     let cluster = Shared::get().a();
-    let fixture = Deployment::on(Operator::with_clusters());
+    let fixture = Deployment::of(Operator::with_clusters());
     let topics = ["$T.v1", "$T.v2"].map(|name| fixture.expand(name));
     for topic in &topics {
         cluster.create_topic(topic, 1).unwrap();

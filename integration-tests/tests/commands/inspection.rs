@@ -3,12 +3,9 @@
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
-use zms_integration_tests::{
-    cli::{Deployment, assert_contains},
-    services::Shared,
-};
+use zms_integration_tests::{cli::assert_contains, deployment::Deployment, services::Shared};
 
-fn deployment(options: &str) -> Deployment<'static> {
+fn deployment(options: &str) -> Deployment {
     Deployment::new(Shared::get().a(), Shared::get().b(), options)
 }
 

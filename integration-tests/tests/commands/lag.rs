@@ -3,14 +3,15 @@
 use rdkafka::producer::{BaseProducer, BaseRecord, Producer};
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, commit_on_a, deployment},
+    cli::{assert_contains, commit_on_a, deployment},
+    deployment::Deployment,
     kafka::client,
     wait::{TIMEOUT, await_that, block_on},
 };
 use zms_sdk::{RetryPolicy, Subscription, Zms, consumer::SeekTo};
 
 /// Returns the lag and its bound, on which all commands must agree.
-fn lag(fixture: &Deployment<'_>) -> Value {
+fn lag(fixture: &Deployment) -> Value {
     let json = |line: &str| fixture.run(&format!("{line} --wait 3s -o json")).expect(0).json();
     let rows = json("group lag $T");
     let sum: i64 = rows.as_array().unwrap().iter().map(|row| row["lag"].as_i64().unwrap()).sum();
@@ -20,7 +21,7 @@ fn lag(fixture: &Deployment<'_>) -> Value {
     json!([sum, listed["lagBound"]])
 }
 
-fn watch(fixture: &Deployment<'_>, threshold: u32) -> i32 {
+fn watch(fixture: &Deployment, threshold: u32) -> i32 {
     fixture.run(&format!("watch --once --wait 2s --every 1s --rule lag($T)>{threshold}")).code
 }
 
@@ -102,7 +103,7 @@ fn a_transaction_marker_is_no_lag_and_compaction_makes_the_lag_an_upper_bound() 
 }
 
 /// Starts the instance `billing-1`, whose handler rejects the payload `poison`.
-pub(crate) fn start_billing(fixture: &Deployment<'_>) -> (Zms, Subscription) {
+pub(crate) fn start_billing(fixture: &Deployment) -> (Zms, Subscription) {
     block_on(async {
         let builder = Zms::builder().zookeeper(&fixture.operator.registry).instance("billing-1");
         let zms = builder.without_snapshot().connect().await.unwrap();

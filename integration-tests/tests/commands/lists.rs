@@ -1,10 +1,7 @@
 //! The filters and the brokers' numbers of `topic list` and `group list`.
 
 use serde_json::{Value, json};
-use zms_integration_tests::{
-    cli::{Deployment, assert_contains},
-    services::Shared,
-};
+use zms_integration_tests::{cli::assert_contains, deployment::Deployment, services::Shared};
 
 #[test]
 fn lists_have_partitions_and_lag_unless_their_cluster_is_down() {

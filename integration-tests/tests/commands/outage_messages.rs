@@ -1,9 +1,6 @@
 //! An outage is one plain sentence, and the client library's text is there on request.
 
-use zms_integration_tests::{
-    cli::{Deployment, assert_contains},
-    services::Shared,
-};
+use zms_integration_tests::{cli::assert_contains, deployment::Deployment, services::Shared};
 
 #[test]
 fn a_cluster_that_does_not_respond_is_named_once() {

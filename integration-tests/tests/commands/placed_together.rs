@@ -2,11 +2,12 @@
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, assert_contains, letter, pool_with_a_full_cluster},
+    cli::{QUICK, assert_contains, letter, pool_with_a_full_cluster},
+    deployment::Deployment,
     kafka::write_records,
 };
 
-fn standbys(fixture: &Deployment<'_>) -> Value {
+fn standbys(fixture: &Deployment) -> Value {
     let rows = fixture.run("topic list --no-broker-checks -o json").expect(0).json();
     rows.as_array().unwrap().iter().map(|row| row["standby"].clone()).collect()
 }

@@ -4,13 +4,14 @@ use std::time::UNIX_EPOCH;
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, assert_found, block_on, pool_with_a_full_cluster},
+    cli::{assert_contains, assert_found, block_on, pool_with_a_full_cluster},
+    deployment::Deployment,
     services::{KafkaCluster, Shared},
     wait::TIMEOUT,
 };
 use zms_sdk::{Message, Zms, spi::Registry};
 
-fn entry(fixture: &Deployment<'_>, topic: &str) -> Value {
+fn entry(fixture: &Deployment, topic: &str) -> Value {
     let shown = fixture.run(&format!("topic list {topic} --no-broker-checks -o json")).expect(0).json();
     json!([shown[0]["cluster"], shown[0]["standby"]])
 }

@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains},
+    cli::assert_contains,
+    deployment::Deployment,
     services::Shared,
     wait::{await_some, await_that},
 };
@@ -13,7 +14,7 @@ const RELEASED: &str =
     r#"{"proto":3,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle"}"#;
 
 /// Returns the reason why `topic show` does not call the topic protected.
-fn obstacle(deployment: &Deployment<'_>) -> Option<String> {
+fn obstacle(deployment: &Deployment) -> Option<String> {
     // A topic is `waiting` after a single probe that a busy broker has not answered in time.
     let shown = await_some("the topic's cluster answers its probes", || {
         let shown = deployment.run("topic show $T -o json --wait 60s").expect(0).json();
@@ -25,7 +26,7 @@ fn obstacle(deployment: &Deployment<'_>) -> Option<String> {
 }
 
 /// Returns `doctor`'s errors and warnings as `severity: found`.
-fn problems(deployment: &Deployment<'_>) -> String {
+fn problems(deployment: &Deployment) -> String {
     let report = deployment.run("doctor --topic $T -o json").json();
     let findings = report["findings"].as_array().unwrap().iter().filter(|it| it["severity"] != "note");
     findings

@@ -1,7 +1,8 @@
 //! `topic tail`, and `produce --input json`.
 
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains},
+    cli::assert_contains,
+    deployment::Deployment,
     kafka::{PlainRecord, read_records, write_records},
     services::Shared,
 };

@@ -17,7 +17,8 @@ use rdkafka::{
 };
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Deployment, Repeating},
+    cli::Repeating,
+    deployment::Deployment,
     kafka::{PlainRecord, admin, client, write_records},
     services::{JmxExporter, KafkaCluster, KafkaVersion, Prometheus, Shared},
     wait::{await_that, block_on, retry},
@@ -112,7 +113,7 @@ fn every_alert_on_serve_and_on_a_service_fires() {
 }
 
 /// The counters of the first two alerts are above 0 in their first sample.
-fn of_a_service(alerts: &mut Alerts, fixture: &Deployment<'_>) {
+fn of_a_service(alerts: &mut Alerts, fixture: &Deployment) {
     let topic = &fixture.topic;
     let builder = Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot();
     let zms = block_on(builder.metrics_every(Duration::from_secs(1)).connect()).unwrap();
@@ -154,10 +155,10 @@ fn of_a_service(alerts: &mut Alerts, fixture: &Deployment<'_>) {
     let _sends = send(fixture.expand("$T-held"), 1);
     await_that("sends are held", || alerts.is_firing("ZmsSendsHeld", ""));
     alerts.fired.insert("ZmsSendsHeld".to_owned());
-    block_on(zms_sdk::spi::Registry::delete(fixture.registry(), &record, 0)).unwrap();
+    block_on(fixture.registry().delete(&record, 0)).unwrap();
 }
 
-fn of_groups(alerts: &mut Alerts, fixture: &Deployment<'_>) {
+fn of_groups(alerts: &mut Alerts, fixture: &Deployment) {
     let topic = &fixture.topic;
     let of_group = |name: &str| format!("group='{}'", fixture.expand(name));
     alerts
@@ -182,7 +183,7 @@ fn of_groups(alerts: &mut Alerts, fixture: &Deployment<'_>) {
     });
 }
 
-fn of_a_plain_group(alerts: &mut Alerts, fixture: &Deployment<'_>) {
+fn of_a_plain_group(alerts: &mut Alerts, fixture: &Deployment) {
     let labels = format!("group='{}'", fixture.expand("$T-job"));
     fixture.done("topic create $T-moved --cluster a --partitions 1 --register");
     fixture.done("produce $T-moved read");

@@ -8,7 +8,8 @@ use std::{
 
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Background, Deployment, Operator, Repeating},
+    cli::{Background, Operator, Repeating},
+    deployment::Deployment,
     kafka::read_topic,
     recorder::Recorder,
     services::{Broker, KafkaCluster, Quota, Shared},
@@ -23,15 +24,15 @@ use zms_sdk::{
 const LIMIT: Duration = Duration::from_secs(15);
 
 /// A topic on `a` with the standby `b`, a controller, and a producer that sends 20 messages a second.
-struct Protected<'a> {
-    deployment: Deployment<'a>,
+struct Protected {
+    deployment: Deployment,
     controller: Background,
     _producer: (Background, Repeating),
 }
 
-impl<'a> Protected<'a> {
+impl Protected {
     /// `options` are those of `topic create`.
-    fn start(source: &'a KafkaCluster, options: &str, prepare: impl FnOnce(&Deployment<'_>)) -> Self {
+    fn start(source: &KafkaCluster, options: &str, prepare: impl FnOnce(&Deployment)) -> Self {
         let deployment = Deployment::between(Operator::new(), source, Shared::get().b());
         deployment.done(&format!("cluster add a --bootstrap {}", source.bootstrap()));
         deployment.done(&format!("cluster add b --bootstrap {}", deployment.target().bootstrap()));
@@ -40,7 +41,7 @@ impl<'a> Protected<'a> {
         Self::on(deployment)
     }
 
-    fn on(deployment: Deployment<'a>) -> Self {
+    fn on(deployment: Deployment) -> Self {
         deployment.done("topic set $T --standby b --wait 60s");
         let controller = deployment.background("serve --listen 127.0.0.1:0");
         let mut producer = Background::start(
@@ -158,7 +159,7 @@ fn dead_letters_new_groups_and_backups_work_while_the_source_is_gone() {
 }
 
 /// Starts a protected topic with a group, and then sets up that group's retry topic without a standby.
-fn with_retry_topic(source: &KafkaCluster) -> Protected<'_> {
+fn with_retry_topic(source: &KafkaCluster) -> Protected {
     let topic = Protected::start(source, "", |deployment| drop(deployment.done("group add $T --topic $T")));
     topic.deployment.done("topic create retry.$T --cluster a --partitions 18 --register");
     topic.deployment.done("group add retry.$T --topic retry.$T");

@@ -4,7 +4,6 @@ use std::time::{Duration, Instant};
 
 use tokio::task::block_in_place;
 use zms_integration_tests::{
-    cli,
     deployment::{Deployment, Workload},
     guarantees::Check,
     kafka::{PlainRecord, read_records, write_records},
@@ -41,7 +40,7 @@ async fn deployment_on(own: &KafkaCluster) -> Deployment {
 async fn groups_resume_soon_after_an_outage_that_outlasts_their_sessions() {
     let cluster = block_in_place(|| KafkaCluster::builder().fences_stalls().start().unwrap());
     let deployment = deployment_on(&cluster).await;
-    let topic = deployment.topic("outage", 2).await;
+    let topic = deployment.add_topic("outage", 2).await;
     let zms = deployment.open("service").await;
     let session = SESSION.as_millis().to_string();
     let mut members = Vec::new();
@@ -50,7 +49,7 @@ async fn groups_resume_soon_after_an_outage_that_outlasts_their_sessions() {
         ("partition.assignment.strategy", "range"),
         ("group.protocol", "consumer"),
     ] {
-        let mut subscriber = zms.subscribe(deployment.group(&topic).await.as_str()).property(name, value);
+        let mut subscriber = zms.subscribe(deployment.add_group(&topic).await.as_str()).property(name, value);
         if value != "consumer" {
             subscriber = subscriber.property("session.timeout.ms", &session);
         }
@@ -120,7 +119,7 @@ async fn every_client_works_after_stalls_of_the_only_broker() {
 #[test]
 fn barriers_manual_switches_and_alerts_continue_after_a_stall() {
     let cluster = KafkaCluster::builder().fences_stalls().start().unwrap();
-    let fixture = cli::Deployment::new(&cluster, Shared::get().b(), "");
+    let fixture = Deployment::new(&cluster, Shared::get().b(), "");
     fixture.done("topic create $T-moved --partitions 1 --cluster a --register");
     fixture.done("topic create $T-moved --partitions 1 --cluster b");
     let builder = Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot();
@@ -167,7 +166,7 @@ async fn an_admin_client_neither_reads_nor_changes_another_cluster_at_its_addres
     let cluster = block_in_place(|| KafkaCluster::builder().proxied().start().unwrap());
     let deployment = deployment_on(&cluster).await;
     let other = Shared::get().b();
-    let topic = deployment.topic("reused", 1).await;
+    let topic = deployment.add_topic("reused", 1).await;
     let group = GroupName::new(Shared::unique("group")).unwrap();
     let engines = Engines::default();
     let open = async |name: &str| {
@@ -204,11 +203,11 @@ async fn running_clients_refuse_another_cluster_at_their_address() {
     let cluster = block_in_place(|| KafkaCluster::builder().proxied().start().unwrap());
     let deployment = deployment_on(&cluster).await;
     let other = Shared::get().b();
-    let topic = deployment.topic("reused", 1).await;
+    let topic = deployment.add_topic("reused", 1).await;
     let options = ProducerOptions::new().property("message.timeout.ms", "12000");
     let zms = deployment.builder("service").producer(options).connect().await.unwrap();
     let recorder = Recorder::new();
-    let member = recorder.join(zms.subscribe(deployment.group(&topic).await.as_str())).await;
+    let member = recorder.join(zms.subscribe(deployment.add_group(&topic).await.as_str())).await;
     zms.send(topic.as_str(), Message::new("before")).await.unwrap();
     recorder.at_least(1).await;
     let foreign = vec![PlainRecord::text("key", "foreign"); 3];

@@ -11,21 +11,21 @@ use rdkafka::producer::{FutureProducer, FutureRecord};
 use rustix::process::Signal;
 use zms_core::migration::{Phase, Record};
 use zms_integration_tests::{
-    cli::{Background, Deployment, Operator, Repeating, Server, assert_contains},
+    cli::{Background, Operator, Repeating, Server, assert_contains},
+    deployment::Deployment,
     kafka::{client, read_topic},
     migration::{Sickness, migrate_fleet},
     proxy::Proxy,
     services::{KafkaCluster, Shared},
     wait::{await_that, block_on},
 };
-use zms_sdk::spi::Registry;
 
 fn proxied() -> KafkaCluster {
     KafkaCluster::builder().proxied().start().unwrap()
 }
 
 /// Registers the clusters by the addresses of their proxies, and creates the topic.
-fn behind_proxies<'a>(source: &'a KafkaCluster, target: &'a KafkaCluster) -> Deployment<'a> {
+fn behind_proxies<'a>(source: &'a KafkaCluster, target: &'a KafkaCluster) -> Deployment {
     let deployment = Deployment::between(Operator::new(), source, target);
     deployment.done(&format!("cluster add a --bootstrap {}", source.bootstrap()));
     deployment.done(&format!("cluster add b --bootstrap {}", target.bootstrap()));
@@ -34,7 +34,7 @@ fn behind_proxies<'a>(source: &'a KafkaCluster, target: &'a KafkaCluster) -> Dep
 }
 
 /// Starts a producer that sends ten messages a second.
-fn producer(deployment: &Deployment<'_>) -> (Background, Repeating) {
+fn producer(deployment: &Deployment) -> (Background, Repeating) {
     let mut command = deployment.operator.command(&["produce", &deployment.topic]);
     let mut producer =
         Background::start(command.stdin(Stdio::piped()).env("RUST_LOG", "zms_sdk::routing=warn"));
@@ -44,7 +44,7 @@ fn producer(deployment: &Deployment<'_>) -> (Background, Repeating) {
     (producer, traffic)
 }
 
-fn stored(deployment: &Deployment<'_>, cluster: &KafkaCluster) -> usize {
+fn stored(deployment: &Deployment, cluster: &KafkaCluster) -> usize {
     read_topic(cluster, &deployment.topic).values().map(Vec::len).sum()
 }
 

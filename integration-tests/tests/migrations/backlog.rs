@@ -8,12 +8,13 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer},
 };
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, REQUEST_TIMEOUT, admin, check, client},
+    cli::{QUICK, REQUEST_TIMEOUT, admin, check, client},
+    deployment::Deployment,
     services::{KafkaCluster, Shared},
     wait::await_that,
 };
 
-fn commit(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, partition: i32, offset: i64) {
+fn commit(fixture: &Deployment, cluster: &KafkaCluster, group: &str, partition: i32, offset: i64) {
     let consumer: BaseConsumer =
         client(cluster).set("group.id", format!("{}-{group}", fixture.topic)).create().unwrap();
     let mut offsets = TopicPartitionList::new();
@@ -22,7 +23,7 @@ fn commit(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, partiti
 }
 
 /// Writes one record to partition 0, and leaves its transaction open.
-fn open_transaction(fixture: &Deployment<'_>, cluster: &KafkaCluster) -> BaseProducer {
+fn open_transaction(fixture: &Deployment, cluster: &KafkaCluster) -> BaseProducer {
     let producer: BaseProducer = client(cluster)
         .set("transactional.id", &fixture.topic)
         .set("transaction.timeout.ms", "300000")
@@ -97,7 +98,7 @@ fn a_transaction_marker_is_passed_with_rights_on_the_registered_groups_only() {
 }
 
 /// A group is one record behind on a source that the operator may not read.
-fn lagging_without_read() -> Deployment<'static> {
+fn lagging_without_read() -> Deployment {
     let (fixture, user, source) = (Deployment::empty(), Shared::unique_user(), Shared::authorized());
     fixture.operator.add_cluster_as(&user, "a", source);
     fixture.done(&format!("cluster add b --bootstrap {}", Shared::get().b().bootstrap()));

@@ -15,7 +15,8 @@ use serde_json::json;
 use tempfile::TempDir;
 use zms_integration_tests::{
     child::Background,
-    cli::{Deployment, Operator, QUICK, Repeating},
+    cli::{Operator, QUICK, Repeating},
+    deployment::Deployment,
     programs::built,
     proxy::RewritingProxy,
     services::Shared,
@@ -36,7 +37,7 @@ struct Orders {
 }
 
 struct Campaign {
-    fixture: Deployment<'static>,
+    fixture: Deployment,
     directory: TempDir,
     orders: Arc<Mutex<Orders>>,
 }

@@ -26,8 +26,10 @@ struct Message {
 async fn java_and_rust_choose_the_same_partition_and_read_each_others_records() {
     let deployment = Deployment::shared().await;
     let bootstrap = Shared::get().a().bootstrap();
-    let (from_java, from_rust) =
-        (deployment.topic("from-java", PARTITIONS).await, deployment.topic("from-rust", PARTITIONS).await);
+    let (from_java, from_rust) = (
+        deployment.add_topic("from-java", PARTITIONS).await,
+        deployment.add_topic("from-rust", PARTITIONS).await,
+    );
     let zms = deployment.open("interop").await;
     let sent = messages();
 
@@ -39,7 +41,7 @@ async fn java_and_rust_choose_the_same_partition_and_read_each_others_records() 
     }
 
     let expected = |chosen: Vec<i32>| sorted(chosen.into_iter().zip(sent.clone()).collect());
-    let group = deployment.group(&from_java).await;
+    let group = deployment.add_group(&from_java).await;
     assert_eq!(sorted(rust_consume(&zms, group.as_str(), sent.len()).await), expected(java_chose));
     assert_eq!(sorted(java_consume(&bootstrap, from_rust.as_str(), sent.len())), expected(rust_chose));
     zms.close(CLOSE_TIMEOUT).await.unwrap();
@@ -73,14 +75,14 @@ async fn java_client_reads_entries_written_in_the_properties_format() {
 #[tokio::test(flavor = "multi_thread")]
 async fn zstd_batches_from_java_are_read_between_uncompressed_ones() {
     let deployment = Deployment::shared().await;
-    let (topic, zms) = (deployment.topic("zstd", 1).await, deployment.open("zstd").await);
+    let (topic, zms) = (deployment.add_topic("zstd", 1).await, deployment.open("zstd").await);
     let sent = &messages()[..9];
     rust_produce(&zms, topic.as_str(), &sent[..3]).await;
     let lines: Vec<_> = sent[3..6].iter().map(write_line).collect();
     java(&["compress", &Shared::get().a().bootstrap(), topic.as_str(), "zstd"], &lines.join("\n"));
     rust_produce(&zms, topic.as_str(), &sent[6..]).await;
 
-    let read = rust_consume(&zms, deployment.group(&topic).await.as_str(), sent.len()).await;
+    let read = rust_consume(&zms, deployment.add_group(&topic).await.as_str(), sent.len()).await;
     assert_eq!(read.into_iter().map(|(_, message)| message).collect::<Vec<_>>(), sent);
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, assert_found, check},
+    cli::{assert_contains, assert_found, check},
+    deployment::Deployment,
     kafka::{PlainRecord, write_records},
     services::{KafkaCluster, Quota, Shared},
 };

@@ -11,11 +11,12 @@ use zms_core::migration::{
 };
 use zms_integration_tests::{
     child,
-    cli::{Background, Deployment, Exited, Operator, QUICK, block_on, messages_of},
+    cli::{Background, Exited, Operator, QUICK, block_on, messages_of},
+    deployment::Deployment,
     services::{KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
     wait::{TIMEOUT, await_that},
 };
-use zms_sdk::spi::{Op, Registry};
+use zms_sdk::spi::Op;
 
 /// The starts of the lines that offer a command.
 const AFTER_FIX: &str = "fix this, then run";
@@ -29,8 +30,8 @@ fn deployment(
     operator: Operator,
     source: Option<&KafkaCluster>,
     target: Option<&KafkaCluster>,
-) -> Deployment<'static> {
-    let fixture = Deployment::on(operator);
+) -> Deployment {
+    let fixture = Deployment::of(operator);
     for (alias, cluster) in [("a", source), ("b", target)] {
         if let Some(cluster) = cluster {
             fixture.done(&format!("cluster add {alias} --bootstrap {}", cluster.bootstrap()));
@@ -47,15 +48,15 @@ fn deployment(
     fixture
 }
 
-fn plain(operator: Operator) -> Deployment<'static> {
+fn plain(operator: Operator) -> Deployment {
     deployment(operator, Some(Shared::get().a()), Some(Shared::get().b()))
 }
 
-fn with_authorized_source() -> Deployment<'static> {
+fn with_authorized_source() -> Deployment {
     deployment(Operator::new(), None, Some(Shared::get().b()))
 }
 
-fn with_authorized_target() -> Deployment<'static> {
+fn with_authorized_target() -> Deployment {
     deployment(Operator::new(), Some(Shared::get().a()), None)
 }
 
@@ -76,7 +77,7 @@ trait RecoverySteps {
     fn assert_idle_and_writable_on(&self, cluster: &str);
 }
 
-impl RecoverySteps for Deployment<'_> {
+impl RecoverySteps for Deployment {
     fn parsed_record(&self) -> Option<Record> {
         let path = "/zms/migration/$T";
         Record::parse(path, self.node(path)?.as_bytes()).unwrap()
@@ -290,7 +291,7 @@ fn a_pause_during_a_registry_outage_is_reported_as_not_measured() {
     }
 }
 
-fn add_partitions(fixture: &Deployment<'_>, total: usize) {
+fn add_partitions(fixture: &Deployment, total: usize) {
     let admin: AdminClient<DefaultClientContext> =
         ClientConfig::new().set("bootstrap.servers", Shared::get().a().bootstrap()).create().unwrap();
     let partitions = NewPartitions::new(&fixture.topic, total);

@@ -1,12 +1,13 @@
 //! Migrations between clusters of several brokers.
 
 use zms_integration_tests::{
-    cli::{Deployment, REQUEST_TIMEOUT, admin, check},
+    cli::{REQUEST_TIMEOUT, admin, check},
+    deployment::Deployment,
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::await_that,
 };
 
-fn await_in_sync(fixture: &Deployment<'_>, cluster: &KafkaCluster, replicas: usize) {
+fn await_in_sync(fixture: &Deployment, cluster: &KafkaCluster, replicas: usize) {
     let admin = admin(cluster);
     await_that("the expected replicas are in sync", || {
         admin.inner().fetch_metadata(Some(&fixture.topic), REQUEST_TIMEOUT).is_ok_and(|metadata| {

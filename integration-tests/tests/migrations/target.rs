@@ -2,12 +2,13 @@
 
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Deployment, check},
+    cli::check,
+    deployment::Deployment,
     services::{KafkaCluster, KafkaVersion, Shared},
 };
 
 #[track_caller]
-fn plan(fixture: &Deployment<'_>, options: &str, code: i32) -> Value {
+fn plan(fixture: &Deployment, options: &str, code: i32) -> Value {
     fixture.migrate(&format!("--plan -o json {options}")).expect(code).json()
 }
 

@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer};
 use zms_integration_tests::{
-    cli::{Deployment, Exited, QUICK, REQUEST_TIMEOUT, assert_found, check, client},
+    cli::{Exited, QUICK, REQUEST_TIMEOUT, assert_found, check, client},
+    deployment::Deployment,
     services::{KafkaCluster, Shared},
     wait::{await_that, block_on},
 };
-use zms_sdk::spi::Registry;
 
 const BRIEFLY: &str = "--verify-timeout 1s";
 
-fn deployment() -> Deployment<'static> {
+fn deployment() -> Deployment {
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T --topic $T");
     fixture
 }
 
 /// Joins a group without the SDK.
-fn join(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, client_id: &str) -> BaseConsumer {
+fn join(fixture: &Deployment, cluster: &KafkaCluster, group: &str, client_id: &str) -> BaseConsumer {
     let consumer: BaseConsumer = client(cluster)
         .set("group.id", group)
         .set("client.id", client_id)
@@ -35,7 +35,7 @@ fn join(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str, client_id
 }
 
 /// Starts a migration and kills its coordinator in `phase`.
-fn kill_in(fixture: &Deployment<'_>, phase: &str) {
+fn kill_in(fixture: &Deployment, phase: &str) {
     let mut coordinator = fixture.background("topic migrate $T --to b --replica-lag 1s --linger 10m");
     // Polling the status could miss a short phase.
     let mut log = coordinator.stderr_lines();
@@ -43,7 +43,7 @@ fn kill_in(fixture: &Deployment<'_>, phase: &str) {
     coordinator.kill();
 }
 
-fn resume(fixture: &Deployment<'_>) -> Exited {
+fn resume(fixture: &Deployment) -> Exited {
     fixture.run(&format!("migrate resume $T {QUICK} {BRIEFLY}"))
 }
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use zms_integration_tests::{
-    cli::{Background, Deployment, Exited, Operator, assert_contains},
+    cli::{Background, Exited, Operator, assert_contains},
+    deployment::Deployment,
     documents::scripts,
     kafka::read_payloads,
     resources::HEAVY,
@@ -51,7 +52,7 @@ impl Page<'_> {
     }
 }
 
-fn between(clusters: &[KafkaCluster; 2]) -> Deployment<'_> {
+fn between(clusters: &[KafkaCluster; 2]) -> Deployment {
     let fixture = Deployment::between(Operator::new(), &clusters[0], &clusters[1]);
     for (name, cluster) in ["a", "b"].into_iter().zip(clusters) {
         fixture.done(&format!("cluster add {name} --bootstrap {}", cluster.direct_bootstrap()));
@@ -59,7 +60,7 @@ fn between(clusters: &[KafkaCluster; 2]) -> Deployment<'_> {
     fixture
 }
 
-fn page<'a>(fixture: &'a Deployment<'_>) -> Page<'a> {
+fn page(fixture: &Deployment) -> Page<'_> {
     Page {
         operator: &fixture.operator,
         scripts: scripts("docs/moving-a-cluster.md").into_iter(),

@@ -16,8 +16,8 @@ use rdkafka::{
     producer::{FutureProducer, FutureRecord},
 };
 use zms_integration_tests::{
-    cli::{Deployment, Repeating},
-    deployment::{LoadProducer, Pace, Workload},
+    cli::Repeating,
+    deployment::{Deployment, LoadProducer, Pace, Workload},
     guarantees::Check,
     kafka::{REQUEST_TIMEOUT, admin, client, client_with, commit},
     services::KafkaCluster,
@@ -49,7 +49,7 @@ pub(crate) struct Service {
 
 impl Estate {
     /// Builds 40 topics, 25 groups and 30 dead groups, `scale` times. Only the SDK's own are registered.
-    pub(crate) fn build(fixture: &Deployment<'_>, scale: usize) -> Self {
+    pub(crate) fn build(fixture: &Deployment, scale: usize) -> Self {
         let source = fixture.source();
         let names = |name: &str, count| {
             (0..count * scale).map(|number| format!("{name}-{number}")).collect::<Vec<_>>()

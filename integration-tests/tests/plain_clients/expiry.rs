@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use zms_integration_tests::{
-    cli::{Deployment, RETIRE, migrate_to},
+    cli::{RETIRE, migrate_to},
+    deployment::Deployment,
     services::{KafkaCluster, Shared},
     wait::retry,
 };
@@ -12,7 +13,7 @@ use crate::programs::PATIENCE;
 
 const JOB: &str = "$T-job";
 
-fn await_expiry(fixture: &Deployment<'_>, cluster: &KafkaCluster, group: &str) {
+fn await_expiry(fixture: &Deployment, cluster: &KafkaCluster, group: &str) {
     let is_gone = || fixture.committed(cluster, group).map_or(Ok(()), Err);
     retry(PATIENCE, Duration::from_secs(1), is_gone).unwrap();
 }
@@ -27,7 +28,7 @@ fn offsets_that_expire_unseen_give_no_good_state_and_a_waiting_command_renews_th
         .unwrap();
     let [arriving, awaited] = [(); 2].map(|()| Deployment::new(Shared::get().a(), &brief, ""));
     let leaving = Deployment::new(&brief, Shared::get().b(), "");
-    let migrate = |fixture: &Deployment<'_>, backlog: &str| {
+    let migrate = |fixture: &Deployment, backlog: &str| {
         fixture.run_job(fixture.source(), JOB, "$T");
         fixture.produce(backlog);
         migrate_to(fixture, "b");

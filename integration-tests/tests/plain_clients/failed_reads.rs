@@ -1,7 +1,8 @@
 //! A read that fails, is late or is incomplete gives no permission.
 
 use zms_integration_tests::{
-    cli::{Deployment, RETIRE, assert_contains, check},
+    cli::{RETIRE, assert_contains, check},
+    deployment::Deployment,
     kafka::leaders,
     services::{KafkaCluster, Shared, SlowGroups},
     wait::await_that,

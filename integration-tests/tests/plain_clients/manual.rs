@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Deployment, Server, assert_contains, check},
+    cli::{Server, assert_contains, check},
+    deployment::Deployment,
     documents::scripts,
     wait::{await_that, retry},
 };
@@ -14,7 +15,7 @@ use crate::programs::{Load, PATIENCE, Program, clusters, orders};
 const INTERNAL: &str = "counter-totals-changelog counter-totals-repartition";
 
 /// Runs a command of the page. On the way `back`, the clusters swap their roles.
-fn paste(fixture: &Deployment<'_>, line: &str, is_back: bool) {
+fn paste(fixture: &Deployment, line: &str, is_back: bool) {
     assert_contains(&scripts("docs/plain-clients.md").concat(), &format!("zmsctl {line}"));
     let line = if is_back {
         line.replace("--to b", "--to a").replace("--cluster a", "--cluster b")
@@ -24,12 +25,12 @@ fn paste(fixture: &Deployment<'_>, line: &str, is_back: bool) {
     fixture.background(&line).wait_within(PATIENCE).expect(0);
 }
 
-fn wait(fixture: &Deployment<'_>, arguments: &str) -> Value {
+fn wait(fixture: &Deployment, arguments: &str) -> Value {
     let command = fixture.background(&format!("migrate wait orders {arguments} --timeout 3m -o json"));
     command.wait_within(PATIENCE).expect(0).json()[0].take()
 }
 
-fn hand_over(fixture: &Deployment<'_>, program: &mut Program) {
+fn hand_over(fixture: &Deployment, program: &mut Program) {
     let status = wait(fixture, program.group);
     if status["remedy"].as_str().unwrap().contains("group.protocol=classic") {
         program.argument = "classic";
@@ -38,7 +39,7 @@ fn hand_over(fixture: &Deployment<'_>, program: &mut Program) {
 }
 
 /// Starts the sink and a consumer on `a`. The job has run there once.
-fn readers(fixture: &Deployment<'_>) -> [Program; 3] {
+fn readers(fixture: &Deployment) -> [Program; 3] {
     let mut programs = [Program::sink(), Program::reader("audit"), Program::reader("nightly")];
     for program in &programs[1..] {
         fixture.run_job(fixture.source(), program.group, "orders");
@@ -49,7 +50,7 @@ fn readers(fixture: &Deployment<'_>) -> [Program; 3] {
     programs
 }
 
-fn move_state(fixture: &Deployment<'_>, counter: &mut Program, is_back: bool) {
+fn move_state(fixture: &Deployment, counter: &mut Program, is_back: bool) {
     paste(fixture, "migrate wait orders counter --until drained", false);
     fixture.expect_state("counter", "readingSource");
     counter.stop();

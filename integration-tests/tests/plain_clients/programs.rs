@@ -12,7 +12,8 @@ use std::{
 
 use tempfile::TempDir;
 use zms_integration_tests::{
-    cli::{Background, Deployment, Operator, Repeating, block_on},
+    cli::{Background, Operator, Repeating, block_on},
+    deployment::Deployment,
     java::{connect_command, plain_client_command},
     services::{KafkaBuilder, KafkaCluster},
     wait::{await_that, retry},
@@ -27,7 +28,7 @@ pub(crate) fn clusters(adjust: impl Fn(KafkaBuilder) -> KafkaBuilder) -> [KafkaC
     [(); 2].map(|()| adjust(KafkaCluster::builder()).start().unwrap())
 }
 
-pub(crate) fn orders([a, b]: &[KafkaCluster; 2]) -> Deployment<'_> {
+pub(crate) fn orders([a, b]: &[KafkaCluster; 2]) -> Deployment {
     let mut fixture = Deployment::between(Operator::new(), a, b);
     "orders".clone_into(&mut fixture.topic);
     fixture.done(&format!("cluster add a --bootstrap {}", a.bootstrap()));
@@ -43,7 +44,7 @@ pub(crate) struct Load {
 }
 
 impl Load {
-    pub(crate) fn start(fixture: &Deployment<'_>) -> Self {
+    pub(crate) fn start(fixture: &Deployment) -> Self {
         let zms = block_on(Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect())
             .unwrap();
         let sent = Arc::new(AtomicU64::new(0));

@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde_json::Value;
 use zms_integration_tests::{
     child::Background,
-    cli::{Deployment, QUICK, migrate_with},
+    cli::{QUICK, migrate_with},
+    deployment::Deployment,
     java::plain_client_jars,
     wait::retry,
 };
@@ -14,7 +15,7 @@ use zms_sdk::migration::{MigrationOptions, Risk};
 use crate::programs::{Load, PATIENCE, Program, clusters, orders};
 
 /// Runs a printed command as it is. Maven has the tool's class, but not its script.
-fn paste(fixture: &Deployment<'_>, command: &str) -> String {
+fn paste(fixture: &Deployment, command: &str) -> String {
     let class = "org.apache.kafka.tools.consumer.group.ShareGroupCommand";
     let script =
         format!("alias kafka-share-groups.sh='java -cp \"{}\" {class}'\n{command}", plain_client_jars());
@@ -26,7 +27,7 @@ fn has_no_lag(description: &str) -> bool {
     rows.len() == 2 && rows.iter().all(|row| row.trim_end().ends_with(" 0"))
 }
 
-fn take_steps(fixture: &Deployment<'_>, reader: &mut Program) {
+fn take_steps(fixture: &Deployment, reader: &mut Program) {
     let status = fixture.expect_state("workers", "unknown");
     for step in status["steps"].as_array().unwrap().iter().filter_map(Value::as_str) {
         let command = step.find("kafka-share-groups.sh").map(|at| &step[at..]);
@@ -46,7 +47,7 @@ fn take_steps(fixture: &Deployment<'_>, reader: &mut Program) {
     fixture.done("migrate wait orders --until moved");
 }
 
-fn migrate(fixture: &Deployment<'_>, to: &str) {
+fn migrate(fixture: &Deployment, to: &str) {
     migrate_with(fixture, MigrationOptions::to(to.parse().unwrap()).accept(Risk::ConsumerRestarts));
 }
 

@@ -7,10 +7,8 @@ use rdkafka::{
     consumer::{BaseConsumer, CommitMode, Consumer},
 };
 use zms_integration_tests::{
-    cli::{
-        Deployment, Operator, QUICK, RETIRE, Server, assert_contains, check, deployment, migrate_to,
-        migrate_with,
-    },
+    cli::{Operator, QUICK, RETIRE, Server, assert_contains, check, deployment, migrate_to, migrate_with},
+    deployment::Deployment,
     kafka::{client_with, consumer},
     services::{KafkaCluster, Shared},
     wait::await_that,
@@ -19,13 +17,13 @@ use zms_sdk::migration::MigrationOptions;
 
 const JOB: &str = "$T-job";
 
-fn with_job() -> Deployment<'static> {
+fn with_job() -> Deployment {
     let fixture = deployment("");
     fixture.run_job(fixture.source(), JOB, "$T");
     fixture
 }
 
-fn has_start_offsets(fixture: &Deployment<'_>) -> bool {
+fn has_start_offsets(fixture: &Deployment) -> bool {
     fixture.committed(fixture.target(), JOB).is_some()
 }
 

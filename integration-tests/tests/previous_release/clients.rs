@@ -15,7 +15,8 @@ use std::{
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 use zms_integration_tests::{
-    cli::{Background, Deployment, Repeating},
+    cli::{Background, Repeating},
+    deployment::Deployment,
     wait::await_that,
 };
 
@@ -37,7 +38,7 @@ struct Producer {
 }
 
 impl Producers {
-    pub(crate) fn start(deployment: &Deployment<'_>) -> Self {
+    pub(crate) fn start(deployment: &Deployment) -> Self {
         let start = |release: Release| {
             let mut command = release.command(deployment, "produce $T --input json");
             let mut process = Background::start(command.stdin(Stdio::piped()));
@@ -81,7 +82,7 @@ pub(crate) struct Group {
 
 impl Group {
     /// Starts one member of each given release in a registered group.
-    pub(crate) fn start(deployment: &Deployment<'_>, name: &str, releases: &[Release]) -> Self {
+    pub(crate) fn start(deployment: &Deployment, name: &str, releases: &[Release]) -> Self {
         let mut group = Self { name: deployment.expand(name), members: Vec::new(), outputs: Vec::new() };
         for release in releases {
             let output = NamedTempFile::new().unwrap();
@@ -93,7 +94,7 @@ impl Group {
     }
 
     /// Waits until every member owns a partition.
-    pub(crate) fn await_members(&self, deployment: &Deployment<'_>) {
+    pub(crate) fn await_members(&self, deployment: &Deployment) {
         await_that("every member has a partition", || {
             let lag = Release::Current.done(deployment, &format!("group lag {} -o json", self.name)).json();
             let owners = lag.as_array().unwrap().iter().filter_map(|partition| partition["member"].as_str());

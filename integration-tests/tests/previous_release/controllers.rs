@@ -1,6 +1,6 @@
 //! Controllers of both releases in one election.
 
-use zms_integration_tests::{cli::Deployment, services::Shared};
+use zms_integration_tests::{deployment::Deployment, services::Shared};
 
 use crate::release::Release::{self, Current, Previous};
 

@@ -2,11 +2,7 @@
 
 use std::time::Duration;
 
-use zms_integration_tests::{
-    cli::{Deployment, QUICK},
-    services::Shared,
-    wait::await_that,
-};
+use zms_integration_tests::{cli::QUICK, deployment::Deployment, services::Shared, wait::await_that};
 
 use crate::{
     clients::{Group, Producers},
@@ -104,7 +100,7 @@ fn hand_over(first: Release, second: Release) {
 }
 
 /// Starts a group of each release, whose single member shows the whole order, and a group of both.
-fn start_groups(deployment: &Deployment<'_>) -> Vec<Group> {
+fn start_groups(deployment: &Deployment) -> Vec<Group> {
     let start = |name: &str, releases: &[Release]| {
         releases[0].done(deployment, &format!("group add {name} --topic $T"));
         Group::start(deployment, name, releases)

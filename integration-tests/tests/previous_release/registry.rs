@@ -2,11 +2,7 @@
 
 use serde_json::json;
 use zms_core::metadata::GroupMeta;
-use zms_integration_tests::{
-    child::feed,
-    cli::{Deployment, QUICK},
-    services::Shared,
-};
+use zms_integration_tests::{child::feed, cli::QUICK, deployment::Deployment, services::Shared};
 
 use crate::release::Release::{self, Current, Previous, V0_1_2};
 

@@ -3,7 +3,8 @@
 use std::{env, path::PathBuf, process::Command};
 
 use zms_integration_tests::{
-    cli::{Background, Deployment, Exited},
+    cli::{Background, Exited},
+    deployment::Deployment,
     programs::zmsctl,
 };
 
@@ -19,19 +20,19 @@ impl Release {
     pub(crate) const BOTH: [Self; 2] = [Self::Previous, Self::Current];
 
     /// Returns a command for the deployment's registry. In `line`, `$T` stands for its topic.
-    pub(crate) fn command(self, deployment: &Deployment<'_>, line: &str) -> Command {
+    pub(crate) fn command(self, deployment: &Deployment, line: &str) -> Command {
         let mut command = deployment.operator.program(self.program());
         command.args(deployment.expand(line).split_whitespace());
         command
     }
 
-    pub(crate) fn start(self, deployment: &Deployment<'_>, line: &str) -> Background {
+    pub(crate) fn start(self, deployment: &Deployment, line: &str) -> Background {
         Background::start(&mut self.command(deployment, line))
     }
 
     /// Runs a command that must succeed.
     #[track_caller]
-    pub(crate) fn done(self, deployment: &Deployment<'_>, line: &str) -> Exited {
+    pub(crate) fn done(self, deployment: &Deployment, line: &str) -> Exited {
         self.start(deployment, line).wait().expect(0)
     }
 

@@ -1,7 +1,8 @@
 //! Restores a registry in which both releases have clients.
 
 use zms_integration_tests::{
-    cli::{Deployment, Operator, QUICK, assert_contains},
+    cli::{Operator, QUICK, assert_contains},
+    deployment::Deployment,
     services::{Shared, ZooKeeperServer},
     wait::await_that,
 };
@@ -14,7 +15,7 @@ use crate::{
 #[test]
 fn earlier_clients_lose_nothing_in_a_repair_and_are_named_until_they_restart() {
     let zookeeper = ZooKeeperServer::start().unwrap();
-    let deployment = Deployment::on(Operator { registry: zookeeper.connect_string() });
+    let deployment = Deployment::of(Operator { registry: zookeeper.connect_string() });
     for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
         deployment.done(&format!("cluster add {name} --bootstrap {}", cluster.direct_bootstrap()));
     }

@@ -14,7 +14,8 @@ use std::{
 
 use tempfile::NamedTempFile;
 use zms_integration_tests::{
-    cli::{Background, Deployment, Repeating},
+    cli::{Background, Repeating},
+    deployment::Deployment,
     services::Shared,
     wait::{TIMEOUT, await_that, block_on},
 };
@@ -87,14 +88,14 @@ fn share_retries(earlier: Release) {
     }
 }
 
-fn start_member(earlier: Release, deployment: &Deployment<'_>, journal: &Journal) -> Background {
+fn start_member(earlier: Release, deployment: &Deployment, journal: &Journal) -> Background {
     let mut command = deployment.operator.program(earlier.installed("retry_member"));
     Background::start(command.arg(&deployment.topic).arg(journal.0.path()).stdin(Stdio::piped()))
 }
 
 /// Waits until both members own partitions of both topics, and each has then failed messages with long
 /// delays.
-fn await_both(earlier: Release, deployment: &Deployment<'_>, journal: &Journal) {
+fn await_both(earlier: Release, deployment: &Deployment, journal: &Journal) {
     for group in ["$T", "retry.$T"] {
         await_that(&format!("{group} has two members"), || {
             let lag = earlier.done(deployment, &format!("group lag {group} -o json")).json();

@@ -11,8 +11,8 @@ use crate::timestamps::YESTERDAY_MS;
 #[tokio::test(flavor = "multi_thread")]
 async fn message_arrives_unchanged_at_the_offset_in_its_receipt() {
     let deployment = Deployment::shared().await;
-    let topic = deployment.topic("parts", 8).await;
-    let group = deployment.group(&topic).await;
+    let topic = deployment.add_topic("parts", 8).await;
+    let group = deployment.add_group(&topic).await;
     let zms = deployment.open("service").await;
     let handled = Recorder::new();
     let _subscription = handled.join(zms.subscribe(group.as_str())).await;

@@ -118,7 +118,7 @@ async fn undeliverable_messages_fail_with_the_reason() {
     assert!(error.is_retryable());
     assert_mentions(&error, &["topic unheard", "cluster dark"]);
 
-    let topic = fixture.deployment.topic("narrow", 1).await;
+    let topic = fixture.deployment.add_topic("narrow", 1).await;
     let large = Message::new(vec![7; 2_000_000]);
     let error = within("the send fails", fixture.zms.send(topic.as_str(), large.clone())).await.unwrap_err();
     assert!(matches!(error, SendError::TooLarge { .. }), "{error:?}");
@@ -146,7 +146,7 @@ async fn topic_and_group_registered_during_the_wait_are_found() {
     let fixture = Fixture::start().await;
     let long_timeout =
         fixture.deployment.builder("patient").resolve_timeout(TIMEOUT).connect().await.unwrap();
-    let topic = fixture.deployment.topic("late", 1).await;
+    let topic = fixture.deployment.add_topic("late", 1).await;
     fixture.deployment.admin().remove_topic(&topic, zms_sdk::admin::Safety::Forced).await.unwrap();
     let (zms, name) = (long_timeout.clone(), topic.to_string());
     let sending = tokio::spawn(async move { zms.send(&name, Message::new("early")).await });
@@ -169,8 +169,8 @@ async fn topic_and_group_registered_during_the_wait_are_found() {
 #[tokio::test(flavor = "multi_thread")]
 async fn second_subscription_and_closed_handle_are_rejected() {
     let fixture = Fixture::start().await;
-    let topic = fixture.deployment.topic("once", 1).await;
-    let group = fixture.deployment.group(&topic).await;
+    let topic = fixture.deployment.add_topic("once", 1).await;
+    let group = fixture.deployment.add_group(&topic).await;
     let producer = fixture.zms.producer(topic.as_str()).await.unwrap();
     let first = fixture.zms.subscribe(group.as_str()).handle(done).await.unwrap();
     let error = fixture.subscribe_error(group.as_str()).await;

@@ -11,7 +11,8 @@ use std::{
 
 use parking_lot::Mutex;
 use zms_integration_tests::{
-    cli::{Deployment, Operator, Repeating, assert_contains, assert_found, check, deployment},
+    cli::{Operator, Repeating, assert_contains, assert_found, check, deployment},
+    deployment::Deployment,
     kafka::{commit, read_payloads},
     recorder::Recorder,
     services::Shared,
@@ -132,7 +133,7 @@ fn doctor_says_beforehand_which_records_the_sdk_would_replay() {
 }
 
 fn subscribe_directly(
-    fixture: &Deployment<'_>,
+    fixture: &Deployment,
     options: fn(Subscriber) -> Subscriber,
 ) -> (Subscription, Recorder) {
     let calls = Recorder::new();

@@ -164,8 +164,8 @@ impl Site {
     pub(super) fn create_topics(&self, count: usize, home: usize, partitions: i32) -> Vec<Topic> {
         let create = async |_| {
             let name =
-                self.deployment.topic_on(&self.deployment.clusters()[home].0, "topic", partitions).await;
-            Topic { group: self.deployment.group(&name).await, name }
+                self.deployment.add_topic_on(&self.deployment.clusters()[home].0, "topic", partitions).await;
+            Topic { group: self.deployment.add_group(&name).await, name }
         };
         let topics: Vec<_> =
             self.runtime.block_on(stream::iter(0..count).map(create).buffered(CONCURRENCY).collect());

@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, Server, assert_contains, letter, migrate_to},
+    cli::{Server, assert_contains, letter, migrate_to},
+    deployment::Deployment,
     kafka::write_records,
     services::Shared,
 };

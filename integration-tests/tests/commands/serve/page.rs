@@ -4,7 +4,8 @@ use std::{io::Write, process::Stdio, time::Duration};
 
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{Background, Deployment, Operator, Repeating, Server, assert_contains, assert_found},
+    cli::{Background, Operator, Repeating, Server, assert_contains, assert_found},
+    deployment::Deployment,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };

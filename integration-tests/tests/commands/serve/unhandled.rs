@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, time::SystemTime};
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, Server, assert_contains, letter, row},
+    cli::{QUICK, Server, assert_contains, letter, row},
+    deployment::Deployment,
     kafka::{PlainRecord, write_records},
     services::Shared,
     wait::await_that,
@@ -37,7 +38,7 @@ fn figures(row: &Value) -> Value {
 }
 
 #[track_caller]
-fn lag(fixture: &Deployment<'_>, arguments: &str) -> Value {
+fn lag(fixture: &Deployment, arguments: &str) -> Value {
     fixture.run(&format!("group lag {arguments} -o json")).expect(0).json()[0].clone()
 }
 

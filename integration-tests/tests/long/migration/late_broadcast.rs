@@ -23,7 +23,7 @@ async fn it_finishes_the_source_if_the_migration_ends_without_it() {
 
 async fn start_in_closing(ends_early: bool) {
     let deployment = Deployment::shared().await;
-    let topic = deployment.topic("cache", 2).await;
+    let topic = deployment.add_topic("cache", 2).await;
     let group = topic.as_str().parse().unwrap();
     let broadcast = |meta: &mut GroupMeta| {
         meta.broadcast = true;

@@ -48,7 +48,7 @@ impl Service {
         let deployment = Deployment::on(shared.zookeeper(), &[("a", &source), ("b", shared.b())]).await;
         let zms = deployment.builder("service").producer(options).connect().await.unwrap();
         let producer = async |prefix| {
-            let producer = zms.producer(deployment.topic(prefix, 1).await.as_str()).await.unwrap();
+            let producer = zms.producer(deployment.add_topic(prefix, 1).await.as_str()).await.unwrap();
             producer.send(Message::new("first")).await.unwrap();
             producer
         };

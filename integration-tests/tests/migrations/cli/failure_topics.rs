@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, assert_contains, check},
+    cli::{QUICK, assert_contains, check},
+    deployment::Deployment,
     kafka::read_payloads,
     recorder::Recorder,
     services::Shared,
@@ -22,19 +23,19 @@ const NODE: &str = "10.0.0.1||silent||1||now||1";
 const TOPICS: [&str; 3] = ["$T", "retry.$T", "failed.$T"];
 
 /// The group `$T` has a retry topic, and the dead-letter topic `failed.$T`.
-fn linked() -> Deployment<'static> {
+fn linked() -> Deployment {
     let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     deployment.done("group add $T --topic $T --retries --dead-letters failed.$T --wait 60s");
     deployment
 }
 
-fn clusters(deployment: &Deployment<'_>) -> [Value; 3] {
+fn clusters(deployment: &Deployment) -> [Value; 3] {
     TOPICS.map(|topic| {
         deployment.run(&format!("topic list {topic} --no-broker-checks -o json")).expect(0).json()[0]["cluster"].clone()
     })
 }
 
-fn phase(deployment: &Deployment<'_>, topic: &str) -> Value {
+fn phase(deployment: &Deployment, topic: &str) -> Value {
     deployment.run(&format!("migrate status {topic} -o json")).expect(0).json()["phase"].clone()
 }
 

@@ -10,8 +10,8 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use zms_core::verify::read_stamp;
 use zms_integration_tests::{
-    cli::{Deployment, Operator, Repeating, admin, assert_contains, assert_found, block_on, check, client},
-    deployment::{CLOSE_TIMEOUT, Load, LoadProducer, Pace, Workload},
+    cli::{Operator, Repeating, admin, assert_contains, assert_found, block_on, check, client},
+    deployment::{CLOSE_TIMEOUT, Deployment, Load, LoadProducer, Pace, Workload},
     guarantees::Check,
     services::Shared,
     wait::await_that,
@@ -31,24 +31,24 @@ const GUARD: &str = "/zms/migration/$T/g-upgrade-zmsctl-to-migrate-this-topic";
 const SCRIPTED: &str = "/zms/topic/$T/scripted";
 
 /// A topic with two partitions, and a group of the same name.
-fn deployment() -> Deployment<'static> {
+fn deployment() -> Deployment {
     let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     fixture.done("group add $T --topic $T");
     fixture
 }
 
-fn connect(fixture: &Deployment<'_>) -> Zms {
+fn connect(fixture: &Deployment) -> Zms {
     let builder =
         Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().without_statistics();
     block_on(builder.connect()).unwrap()
 }
 
-fn record(fixture: &Deployment<'_>) -> Value {
+fn record(fixture: &Deployment) -> Value {
     fixture.node(RECORD).and_then(|data| serde_json::from_str(&data).ok()).unwrap_or_default()
 }
 
 /// Waits until the increase is in `phase`, and lets the scripted producer acknowledge it.
-fn acknowledge(fixture: &Deployment<'_>, phase: &str) {
+fn acknowledge(fixture: &Deployment, phase: &str) {
     await_that(phase, || record(fixture)["phase"] == phase);
     let record = record(fixture);
     let ack = json!({ "id": record["id"], "round": record["round"], "phase": phase });
@@ -62,7 +62,7 @@ struct Producers {
 }
 
 impl Producers {
-    fn start(fixture: &Deployment<'_>, load: &Load) -> Self {
+    fn start(fixture: &Deployment, load: &Load) -> Self {
         let handles = [connect(fixture), connect(fixture)];
         Self { running: block_on(load.start(&handles.each_ref())), handles }
     }
@@ -86,7 +86,7 @@ struct Group {
 }
 
 impl Group {
-    fn new(fixture: &Deployment<'_>, name: &str) -> Self {
+    fn new(fixture: &Deployment, name: &str) -> Self {
         Self {
             members: Vec::new(),
             workload: Workload::named(&[&fixture.topic], &fixture.expand(name), Check::CLEAN),
@@ -97,14 +97,14 @@ impl Group {
         self.workload.load("alternating").keys(24).pace(Pace::Sequential { pause: Duration::ZERO })
     }
 
-    fn join(&mut self, fixture: &Deployment<'_>, tune: impl Fn(Subscriber) -> Subscriber) {
+    fn join(&mut self, fixture: &Deployment, tune: impl Fn(Subscriber) -> Subscriber) {
         let zms = connect(fixture);
         let subscriber = tune(zms.subscribe(self.workload.group().as_str()));
         self.members.push((block_on(self.workload.attach_blocking(subscriber)), zms));
     }
 
     /// Two members that own one partition each, and do not consume partition 0.
-    fn lagging(fixture: &Deployment<'_>, tune: impl Fn(Subscriber) -> Subscriber) -> Self {
+    fn lagging(fixture: &Deployment, tune: impl Fn(Subscriber) -> Subscriber) -> Self {
         let mut group = Self::new(fixture, "$T");
         for _ in 0..2 {
             group.join(fixture, &tune);
@@ -328,7 +328,7 @@ fn a_plan_names_what_cannot_keep_order() {
 
 #[test]
 fn an_abort_and_a_refused_request_leave_the_topic_as_it_was() {
-    let (cluster, fixture) = (Shared::authorized(), Deployment::on(Operator::new()));
+    let (cluster, fixture) = (Shared::authorized(), Deployment::of(Operator::new()));
     fixture.operator.add_cluster_as(fixture.user(), "a", cluster);
     cluster.create_topic(&fixture.topic, 2).unwrap();
     let acl = |operation: &str| fixture.expand(&format!("allow $U {operation} topic $T"));

@@ -2,7 +2,8 @@
 
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{Deployment, QUICK, assert_found, check},
+    cli::{QUICK, assert_found, check},
+    deployment::Deployment,
     kafka::client_with,
     services::{KafkaCluster, Shared},
     wait::await_that,

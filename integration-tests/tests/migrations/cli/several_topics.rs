@@ -11,10 +11,8 @@ use rdkafka::{
     consumer::{BaseConsumer, CommitMode, Consumer},
 };
 use zms_integration_tests::{
-    cli::{
-        Deployment, QUICK, REQUEST_TIMEOUT, admin, assert_contains, assert_found, block_on, check, client,
-    },
-    deployment::{Load, LoadProducer, Pace, Workload},
+    cli::{QUICK, REQUEST_TIMEOUT, admin, assert_contains, assert_found, block_on, check, client},
+    deployment::{Deployment, Load, LoadProducer, Pace, Workload},
     guarantees::Check,
     services::Shared,
     wait::await_that,
@@ -29,7 +27,7 @@ const SILENT_PRODUCER: &str = "/zms/topic/$T-pay/10.0.0.1||silent||1||now||1";
 
 /// The group `$T` on the topics `$T` and `$T-pay`.
 struct Ledger {
-    deployment: Deployment<'static>,
+    deployment: Deployment,
     topics: [String; 2],
     producer: Zms,
     workload: Workload,
@@ -88,7 +86,7 @@ impl Ledger {
     }
 }
 
-fn connect(deployment: &Deployment<'_>, instance: &str) -> Zms {
+fn connect(deployment: &Deployment, instance: &str) -> Zms {
     let builder = Zms::builder().zookeeper(&deployment.operator.registry).instance(instance);
     block_on(builder.without_snapshot().without_statistics().connect()).unwrap()
 }

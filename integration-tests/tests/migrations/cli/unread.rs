@@ -4,7 +4,8 @@ use std::{net::TcpListener, time::Duration};
 
 use zms_integration_tests::{
     child,
-    cli::{Deployment, Exited, Operator, QUICK, assert_contains, check},
+    cli::{Exited, Operator, QUICK, assert_contains, check},
+    deployment::Deployment,
     kafka::{PlainRecord, write_records},
     services::Shared,
     wait::retry,
@@ -203,7 +204,7 @@ fn printed_commands_recover_the_records_behind_a_reverted_fence() {
 
 /// Runs the commands in a report of `doctor`, and expects the group to receive `payload` `count` times.
 #[track_caller]
-fn recover(fixture: &Deployment<'_>, report: &str, payload: &str, count: usize) {
+fn recover(fixture: &Deployment, report: &str, payload: &str, count: usize) {
     let steps = &report[report.find("  do: run `").expect(report)..];
     let mut handled = String::new();
     for command in advice(steps).0 {

@@ -10,7 +10,7 @@ const DENY: &str = "deny User:* write";
 const DENIED: Result<(), RDKafkaErrorCode> = Err(RDKafkaErrorCode::TopicAuthorizationFailed);
 
 /// The operator has the rights for both fences.
-pub(super) fn permitted(source: &KafkaCluster) -> Deployment<'_> {
+pub(super) fn permitted(source: &KafkaCluster) -> Deployment {
     let fixture = as_user(source);
     fixture.add_acl("allow $U All topic $T");
     fixture.add_acl("allow $U Alter cluster kafka-cluster");
@@ -25,7 +25,7 @@ pub(super) trait AclSteps {
     fn write_as_user(&self) -> Result<(), RDKafkaErrorCode>;
 }
 
-impl AclSteps for Deployment<'_> {
+impl AclSteps for Deployment {
     fn add_acl(&self, acl: &str) {
         self.source().acls().add(&self.expand(acl));
     }

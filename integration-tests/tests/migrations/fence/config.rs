@@ -1,7 +1,9 @@
 //! The config fence, and `zmsctl topic reopen`.
 
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering},
+    time::Duration,
+};
 
 use rdkafka::producer::Producer as _;
 use zms_integration_tests::{services::KafkaVersion, wait::retry};
@@ -10,7 +12,7 @@ use super::*;
 
 const TOO_LARGE: Result<(), RDKafkaErrorCode> = Err(RDKafkaErrorCode::MessageSizeTooLarge);
 
-fn transactional(fixture: &Deployment<'_>) -> FutureProducer {
+fn transactional(fixture: &Deployment) -> FutureProducer {
     let producer: FutureProducer = fixture.client().set("transactional.id", &fixture.topic).create().unwrap();
     producer.init_transactions(TIMEOUT).unwrap();
     producer

@@ -13,16 +13,16 @@ use rdkafka::{
 };
 use serde_json::Value;
 use zms_integration_tests::{
-    cli::{Background, Deployment, Exited, Operator, QUICK, assert_contains, block_on, client, messages_of},
+    cli::{Background, Exited, Operator, QUICK, assert_contains, block_on, client, messages_of},
+    deployment::Deployment,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
-use zms_sdk::spi::Registry;
 
 const IDLE_PRODUCER: &str = "/zms/topic/$T/127.0.0.1||idle-service||2.0.0||2020-01-01T00:00||1";
 
 /// Creates a topic with one partition and these settings on `source`.
-fn deployment<'a>(source: &'a KafkaCluster, settings: &[(&str, &str)]) -> Deployment<'a> {
+fn deployment(source: &KafkaCluster, settings: &[(&str, &str)]) -> Deployment {
     let fixture = without_source(source, settings);
     fixture.done(&format!("cluster add a --bootstrap {} --format properties", source.direct_bootstrap()));
     fixture.done("topic add $T --cluster a --format properties");
@@ -30,14 +30,14 @@ fn deployment<'a>(source: &'a KafkaCluster, settings: &[(&str, &str)]) -> Deploy
 }
 
 /// Like [`deployment`], but the operator is a user without ACLs instead of a super user.
-fn as_user(source: &KafkaCluster) -> Deployment<'_> {
+fn as_user(source: &KafkaCluster) -> Deployment {
     let fixture = without_source(source, &[]);
     fixture.operator.add_cluster_as(fixture.user(), "a", source);
     fixture.done("topic add $T --cluster a --format properties");
     fixture
 }
 
-fn without_source<'a>(source: &'a KafkaCluster, settings: &[(&str, &str)]) -> Deployment<'a> {
+fn without_source(source: &KafkaCluster, settings: &[(&str, &str)]) -> Deployment {
     let fixture = Deployment::between(Operator::new(), source, Shared::get().b());
     source.create_topic_with(&fixture.topic, 1, settings).unwrap();
     fixture.done(&format!("cluster add b --bootstrap {} --format properties", fixture.target().bootstrap()));
@@ -66,7 +66,7 @@ trait FenceSteps {
     fn settings(&self) -> Vec<String>;
 }
 
-impl FenceSteps for Deployment<'_> {
+impl FenceSteps for Deployment {
     fn start_migration(&self, flags: &str) -> Background {
         self.background(&format!("topic migrate $T {QUICK} -o json {flags}"))
     }

@@ -8,7 +8,8 @@ use rdkafka::{
 };
 use rustix::process::Signal;
 use zms_integration_tests::{
-    cli::{Background, Deployment, QUICK, admin, block_on},
+    cli::{Background, QUICK, admin, block_on},
+    deployment::Deployment,
     wait::await_that,
 };
 use zms_sdk::{
@@ -27,7 +28,7 @@ pub(super) trait MigrateAtOnce {
     fn migrate_at_once(&self, options: MigrationOptions);
 }
 
-impl MigrateAtOnce for Deployment<'_> {
+impl MigrateAtOnce for Deployment {
     fn migrate_at_once(&self, options: MigrationOptions) {
         // The load of another test can saturate the shared runtime.
         tokio::runtime::Runtime::new().unwrap().block_on(async {
@@ -80,7 +81,7 @@ fn after_an_abort_the_topic_migrates_with_or_without_history() {
     for copies_again in [true, false] {
         let fixture = deployment(&[]);
         let mut service = Service::connect(&fixture);
-        service.consume(service.zms.subscribe(&fixture.add_group("")));
+        service.consume(service.zms.subscribe(&fixture.new_group("")));
         service.produce(20);
         drop(fixture.start_slow_copy(""));
         fixture.operator.done(&["migrate", "abort", &fixture.topic]);
@@ -124,7 +125,7 @@ trait PausedCopy {
     fn copy_with_paused_producer(&self, mode: &str, in_fence: impl FnOnce()) -> Background;
 }
 
-impl PausedCopy for Deployment<'_> {
+impl PausedCopy for Deployment {
     fn copy_with_paused_producer(&self, mode: &str, in_fence: impl FnOnce()) -> Background {
         drop(self.start_slow_copy(&format!("--mode {mode} --hold-limit 60s")));
 
@@ -209,7 +210,7 @@ fn records_deleted_before_they_are_copied_are_reported_and_abort_a_compacted_cop
 #[test]
 fn a_record_that_reaches_the_source_after_the_cutover_is_reported() {
     let fixture = deployment(&[]);
-    let group = fixture.add_group("");
+    let group = fixture.new_group("");
     fixture.fill();
     let running = fixture.copy("");
     await_that("the migration waits for the group", || fixture.status()["phase"] == "drain");
@@ -227,7 +228,7 @@ fn a_record_that_reaches_the_source_after_the_cutover_is_reported() {
 fn a_dead_source_ends_the_copy_and_groups_skip_the_copied_part() {
     let fixture = deployment(&[]);
     let mut service = Service::connect(&fixture);
-    service.consume(service.zms.subscribe(&fixture.add_group("")));
+    service.consume(service.zms.subscribe(&fixture.new_group("")));
     drop(fixture.start_slow_copy(""));
     assert_fails_with(&fixture.resume("--source-is-dead").wait(), "history is incomplete");
     service.produce(20);

@@ -9,8 +9,8 @@ use std::{
 };
 
 use zms_integration_tests::{
-    cli::{Deployment, block_on},
-    deployment::{LoadProducer, Pace, Workload},
+    cli::block_on,
+    deployment::{Deployment, LoadProducer, Pace, Workload},
     guarantees::Check,
     wait::{TIMEOUT, eventually_drained, within},
 };
@@ -53,11 +53,11 @@ fn live_message(partition: u16, number: u64) -> Message {
 }
 
 impl Service {
-    pub(super) fn connect(fixture: &Deployment<'_>) -> Self {
+    pub(super) fn connect(fixture: &Deployment) -> Self {
         Self::connect_with(fixture, Zms::builder())
     }
 
-    pub(super) fn connect_with(fixture: &Deployment<'_>, builder: ZmsBuilder) -> Self {
+    pub(super) fn connect_with(fixture: &Deployment, builder: ZmsBuilder) -> Self {
         let zms = block_on(builder.zookeeper(&fixture.operator.registry).connect()).unwrap();
         Self { zms, topic: fixture.topic.clone(), consumers: Vec::new(), producer: None }
     }
@@ -118,7 +118,7 @@ fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_ki
     let history = || (0..1_000_000).map(|number| numbered(number, 900_000, "old"));
     fixture.send(&producer(fixture.source(), &[]), history());
     let mut service = Service::connect(&fixture);
-    service.consume(service.zms.subscribe(&fixture.add_group("--consume-from latest")));
+    service.consume(service.zms.subscribe(&fixture.new_group("--consume-from latest")));
     service.produce(1000);
 
     let killed = fixture.copy("--copy-rate 512KiB");
@@ -142,7 +142,7 @@ fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_ki
 
     let (table, live_seen) = (Arc::new(Mutex::new(HashMap::new())), Arc::new(AtomicUsize::new(0)));
     let (shared, counter) = (Arc::clone(&table), Arc::clone(&live_seen));
-    let new_group = service.zms.subscribe(&fixture.add_group("")).handle(move |delivery: Delivery| {
+    let new_group = service.zms.subscribe(&fixture.new_group("")).handle(move |delivery: Delivery| {
         shared.lock().unwrap().insert(delivery.key().map(Vec::from), delivery.payload().map(Vec::from));
         counter.fetch_add(delivery.header("number").is_some().into(), SeqCst);
         async {}
@@ -160,8 +160,8 @@ fn every_kind_of_consumer_handles_each_message_once_there_and_back() {
     let fixture = deployment(&[]);
     fixture.fill();
     let mut service = Service::connect(&fixture);
-    service.consume(service.zms.subscribe(&fixture.add_group("")));
-    service.consume(service.zms.subscribe(&fixture.add_group("--broadcast")));
+    service.consume(service.zms.subscribe(&fixture.new_group("")));
+    service.consume(service.zms.subscribe(&fixture.new_group("--broadcast")));
     service.consume(service.zms.standalone(&fixture.topic));
     service.produce(100);
     println!("{}", fixture.copy("--mode strict").wait().expect(0).stdout);
@@ -176,7 +176,7 @@ fn every_kind_of_consumer_handles_each_message_once_there_and_back() {
 fn groups_without_members_and_groups_bound_late_start_behind_the_copy() {
     let fixture = deployment(&[]);
     let (operator, topic) = (&fixture.operator, &fixture.topic);
-    let groups = [fixture.add_group(""), format!("{topic}-late")];
+    let groups = [fixture.new_group(""), format!("{topic}-late")];
     drop(fixture.start_slow_copy(""));
     // As the ZMS console does: `zmsctl group add` refuses during a migration.
     block_on(async {

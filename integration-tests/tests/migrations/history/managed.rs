@@ -5,7 +5,8 @@ use std::{fs, time::Duration};
 use rdkafka::consumer::Consumer as _;
 use zms_integration_tests::{
     child,
-    cli::{Background, Deployment, Operator, assert_contains},
+    cli::{Background, Operator, assert_contains},
+    deployment::Deployment,
     kafka::{PlainRecord, consumer, write_records},
     services::{KafkaCluster, KafkaVersion, Quota, Shared, certificates::Authority},
     wait::{TIMEOUT, await_that},
@@ -21,11 +22,7 @@ printf '{"token":"%s.%s.","extensions":{"logicalCluster":"lkc-1"}}' "$(encode '{
     "$(encode "{\"sub\":\"svc\",\"exp\":$(($(date +%s) + 60))}")"
 "#;
 
-fn between<'a>(
-    source: &'a KafkaCluster,
-    target: &'a KafkaCluster,
-    settings: &[(&str, &str)],
-) -> Deployment<'a> {
+fn between<'a>(source: &'a KafkaCluster, target: &'a KafkaCluster, settings: &[(&str, &str)]) -> Deployment {
     let operator = Operator::new();
     for (name, cluster) in [("a", source), ("b", target)] {
         operator.done(&[
@@ -42,14 +39,14 @@ fn between<'a>(
 }
 
 /// Writes records of 1 KB that no codec can compress.
-fn fill(fixture: &Deployment<'_>, partitions: i32, count: i32) {
+fn fill(fixture: &Deployment, partitions: i32, count: i32) {
     let value = || std::iter::repeat_with(|| fastrand::u8(..)).take(1000).collect::<Vec<_>>();
     let records =
         (0..count).map(|number| Record::new(number % partitions, &format!("old-{number}"), value()));
     fixture.send(&producer(fixture.source(), &[]), records);
 }
 
-fn log_end(fixture: &Deployment<'_>) -> i64 {
+fn log_end(fixture: &Deployment) -> i64 {
     consumer(fixture.target(), "log-end").fetch_watermarks(&fixture.topic, 0, TIMEOUT).unwrap().1
 }
 
@@ -77,7 +74,7 @@ fn a_topic_migrates_under_load_to_a_distant_throttled_cluster_with_tokens_and_a_
         format!("secrets = {{ allow = {ca:?}, hosts = '127.0.0.1' }}\ntoken.command = {TOKEN_COMMAND:?}");
     fs::write(&config, settings).unwrap();
     let mut service = Service::connect_with(&fixture, ZmsBuilder::from_config(&config).unwrap());
-    service.consume(service.zms.subscribe(&fixture.add_group("--consume-from latest")));
+    service.consume(service.zms.subscribe(&fixture.new_group("--consume-from latest")));
     service.produce(200);
 
     let mut command =
@@ -167,7 +164,7 @@ fn consumers_and_the_copier_read_slow_tiered_storage() {
     let first_segment = source.broker(0).log_directory().join(format!("{}-0/{:020}.log", fixture.topic, 0));
     await_that("the first segment is only in remote storage", || !first_segment.exists());
 
-    let group = fixture.add_group("");
+    let group = fixture.new_group("");
     assert_eq!(
         fixture.run(&format!("consume {group} --max 3000 -o json")).expect(0).json_lines().len(),
         3000

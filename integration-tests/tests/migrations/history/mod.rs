@@ -19,7 +19,8 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer},
 };
 use zms_integration_tests::{
-    cli::{Background, Deployment, Exited, Operator},
+    cli::{Background, Exited, Operator},
+    deployment::Deployment,
     kafka::client_with,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
@@ -49,7 +50,7 @@ impl Record {
 }
 
 /// Creates a topic with two partitions and these settings on the shared cluster a.
-fn deployment(settings: &[(&str, &str)]) -> Deployment<'static> {
+fn deployment(settings: &[(&str, &str)]) -> Deployment {
     deployment_between(Operator::with_clusters(), Shared::get().a(), Shared::get().b(), settings)
 }
 
@@ -58,7 +59,7 @@ fn deployment_between<'a>(
     source: &'a KafkaCluster,
     target: &'a KafkaCluster,
     settings: &[(&str, &str)],
-) -> Deployment<'a> {
+) -> Deployment {
     let fixture = Deployment::between(operator, source, target);
     source.create_topic_with(&fixture.topic, 2, settings).unwrap();
     fixture.done("topic add $T --cluster a");
@@ -67,7 +68,7 @@ fn deployment_between<'a>(
 
 /// Steps that the tests of the history copy share.
 trait HistorySteps {
-    fn add_group(&self, options: &str) -> String;
+    fn new_group(&self, options: &str) -> String;
     fn copy(&self, options: &str) -> Background;
     /// Fills the source, starts a slow copy, and waits for its first checkpoint.
     fn start_slow_copy(&self, options: &str) -> Background;
@@ -79,8 +80,8 @@ trait HistorySteps {
     fn assert_copied(&self, count: usize);
 }
 
-impl HistorySteps for Deployment<'_> {
-    fn add_group(&self, options: &str) -> String {
+impl HistorySteps for Deployment {
+    fn new_group(&self, options: &str) -> String {
         let group = Shared::unique("history-group");
         self.done(&format!("group add {group} --topic $T {options}"));
         group

@@ -1,16 +1,12 @@
 //! The preflight check `history`.
 
-use zms_integration_tests::{
-    cli::{Deployment, Operator},
-    services::Shared,
-};
+use zms_integration_tests::{cli::Operator, deployment::Deployment, services::Shared};
 
-use super::HistorySteps as _;
-use super::{COMPACT, assert_fails_with, deployment, deployment_between};
+use super::{COMPACT, HistorySteps as _, assert_fails_with, deployment, deployment_between};
 
 #[test]
 fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {
-    let plan = |fixture: &Deployment<'_>, options: &str, code, text: &str| {
+    let plan = |fixture: &Deployment, options: &str, code, text: &str| {
         let ended = fixture.start(&format!("--plan {options}")).wait().expect(code);
         assert!(ended.stdout.contains(text), "{text}: {ended:?}");
     };
@@ -33,7 +29,7 @@ fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {
 #[test]
 fn clients_that_are_too_old_block_the_copy_by_name() {
     let fixture = deployment(&[]);
-    let group = zms_sdk::GroupName::new(fixture.add_group("")).unwrap();
+    let group = zms_sdk::GroupName::new(fixture.new_group("")).unwrap();
     let member = format!("{}/old-sdk", zms_core::metadata::path::group(&group));
     fixture.register(&member, r#"{"proto":1,"role":"member"}"#);
     fixture.register("/zms/topic/$T/java", "");

@@ -2,13 +2,13 @@
 
 use rdkafka::producer::Producer;
 use zms_integration_tests::{
-    cli::{Deployment, Operator, QUICK},
+    cli::{Operator, QUICK},
+    deployment::Deployment,
     services::Shared,
     wait::{TIMEOUT, await_that},
 };
 
-use super::HistorySteps as _;
-use super::{Record, deployment, deployment_between, producer};
+use super::{HistorySteps as _, Record, deployment, deployment_between, producer};
 
 #[test]
 fn keys_values_headers_and_timestamps_are_preserved() {

@@ -6,7 +6,8 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use zms_integration_tests::{
     child,
-    cli::{Deployment, assert_found},
+    cli::assert_found,
+    deployment::Deployment,
     java::ZmsConsole,
     services::{KafkaCluster, Shared},
     wait::await_that,
@@ -22,7 +23,7 @@ struct Service {
 }
 
 impl Service {
-    fn start(fixture: &Deployment<'_>) -> Self {
+    fn start(fixture: &Deployment) -> Self {
         let (runtime, topic) = (Runtime::new().unwrap(), fixture.topic.clone());
         let (zms, subscription) = runtime.block_on(async {
             let builder = Zms::builder().zookeeper_with(ZooKeeperOptions::new(&fixture.operator.registry));
@@ -59,7 +60,7 @@ impl Drop for Service {
 }
 
 /// Returns the properties with which a new user may use the fixture's topic and group on the SASL cluster.
-fn credentials(fixture: &Deployment<'_>) -> Vec<String> {
+fn credentials(fixture: &Deployment) -> Vec<String> {
     let user = Shared::unique_user();
     for resource in ["topic", "group"] {
         Shared::authorized().acls().add(&format!("allow {user} All {resource} {}", fixture.topic));
@@ -75,42 +76,42 @@ fn credentials(fixture: &Deployment<'_>) -> Vec<String> {
 }
 
 /// Appends `lines` to a node without a backup, as version 0.1.0 does.
-fn append(fixture: &Deployment<'_>, path: &str, lines: &str) {
+fn append(fixture: &Deployment, path: &str, lines: &str) {
     fixture.operator.with_registry(async |registry| {
         let node = registry.read(path).await.unwrap().unwrap();
         registry.set(path, [&node.data, lines.as_bytes()].concat().into(), node.version).await.unwrap();
     });
 }
 
-fn stored(fixture: &Deployment<'_>, path: &str) -> String {
+fn stored(fixture: &Deployment, path: &str) -> String {
     fixture.node(path).unwrap()
 }
 
 /// Deletes an entry and leaves its backup, as the console does.
-fn delete(fixture: &Deployment<'_>, path: &str) {
+fn delete(fixture: &Deployment, path: &str) {
     fixture.operator.with_registry(async |registry| {
         let version = registry.read(path).await.unwrap().unwrap().version;
         registry.delete(path, version).await.unwrap();
     });
 }
 
-fn create(fixture: &Deployment<'_>, path: &str, data: &'static str) {
+fn create(fixture: &Deployment, path: &str, data: &'static str) {
     let path = fixture.expand(path);
     fixture.operator.with_registry(async |registry| registry.create(&path, data.into()).await.unwrap());
 }
 
 #[track_caller]
-fn assert_private(fixture: &Deployment<'_>, path: &str) {
+fn assert_private(fixture: &Deployment, path: &str) {
     let error = fixture.operator.with_registry(async |registry| registry.read(path).await).unwrap_err();
     assert!(error.to_string().contains("no permission"), "{error}");
 }
 
-fn doctor(fixture: &Deployment<'_>) -> Value {
+fn doctor(fixture: &Deployment) -> Value {
     fixture.run("doctor -o json").json()
 }
 
 /// Runs the command that `doctor` recommends for the finding that contains `words`.
-fn follow_advice(fixture: &Deployment<'_>, report: &Value, words: &str) {
+fn follow_advice(fixture: &Deployment, report: &Value, words: &str) {
     let mut findings = report["findings"].as_array().unwrap().iter();
     let finding = findings.find(|it| it["found"].as_str().unwrap().contains(words)).unwrap();
     let command = finding["action"].as_str().unwrap().split('`').nth(1).unwrap();

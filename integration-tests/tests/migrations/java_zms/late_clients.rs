@@ -2,7 +2,8 @@
 
 use tempfile::NamedTempFile;
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, assert_found, check},
+    cli::{assert_contains, assert_found, check},
+    deployment::Deployment,
     java::{RunningService, ZmsService},
     services::Shared,
     wait::await_that,
@@ -16,7 +17,7 @@ fn stalled(service: ZmsService) -> (RunningService, NamedTempFile) {
     (service.stalls_while(file.path()).start(), file)
 }
 
-fn stalled_producer(fixture: &Deployment<'_>) -> (RunningService, NamedTempFile) {
+fn stalled_producer(fixture: &Deployment) -> (RunningService, NamedTempFile) {
     stalled(ZmsService::producer(&fixture.operator.registry, &fixture.topic))
 }
 

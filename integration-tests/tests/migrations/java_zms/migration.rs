@@ -5,7 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use rdkafka::producer::{FutureProducer, FutureRecord};
 use zms_core::metadata::{ChangeId, ClusterSpec, SecretsMark};
 use zms_integration_tests::{
-    cli::{Background, Deployment, QUICK, REQUEST_TIMEOUT, block_on, check, client},
+    cli::{Background, QUICK, REQUEST_TIMEOUT, block_on, check, client},
+    deployment::Deployment,
     java::{Event, RunningService, ZmsConsole, ZmsService},
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::{await_some, await_that},
@@ -13,7 +14,7 @@ use zms_integration_tests::{
 use zms_sdk::{kafka::KafkaEngine, spi::MigrationEngine};
 
 /// Creates a topic and a group of the same name that Java clients can use.
-pub(super) fn deployment(source: &KafkaCluster, options: &str) -> Deployment<'static> {
+pub(super) fn deployment(source: &KafkaCluster, options: &str) -> Deployment {
     let fixture = Deployment::empty();
     for (name, cluster) in [("a", source), ("b", Shared::get().b())] {
         fixture.done(&format!(
@@ -26,18 +27,18 @@ pub(super) fn deployment(source: &KafkaCluster, options: &str) -> Deployment<'st
     fixture
 }
 
-pub(super) fn producer(fixture: &Deployment<'_>) -> RunningService {
+pub(super) fn producer(fixture: &Deployment) -> RunningService {
     let producer = ZmsService::producer(&fixture.operator.registry, &fixture.topic).start();
     await_that("the producer sends", || !producer.acknowledged().is_empty());
     producer
 }
 
-fn consumer(fixture: &Deployment<'_>) -> ZmsService {
+fn consumer(fixture: &Deployment) -> ZmsService {
     ZmsService::consumer(&fixture.operator.registry, &fixture.topic)
 }
 
 /// Starts a migration whose replica lag does not pass during the test.
-fn start_with_long_lag(fixture: &Deployment<'_>, options: &str) -> Background {
+fn start_with_long_lag(fixture: &Deployment, options: &str) -> Background {
     fixture.background(&format!("topic migrate $T --to b --legacy --replica-lag 30m {options}"))
 }
 
@@ -58,7 +59,7 @@ pub(super) fn await_all_handled(producer: &RunningService, consumer: &RunningSer
 }
 
 /// Writes a record with `acks=1`, bypassing the registry.
-fn write_directly(fixture: &Deployment<'_>, cluster: &KafkaCluster, bytes: usize) -> i64 {
+fn write_directly(fixture: &Deployment, cluster: &KafkaCluster, bytes: usize) -> i64 {
     let producer: FutureProducer = client(cluster).set("acks", "1").create().unwrap();
     let payload = "x".repeat(bytes);
     let record = FutureRecord::to(&fixture.topic).partition(0).key("k").payload(&payload);
@@ -176,7 +177,7 @@ fn a_java_group_leaves_a_replicated_topic_early_on_kafka_4_1() {
     leaders_reveal_unreplicated_records(KafkaVersion::Current);
 }
 
-fn assert_dead_consumer_is_named(fixture: &Deployment<'_>, name: &str) {
+fn assert_dead_consumer_is_named(fixture: &Deployment, name: &str) {
     let _producer = producer(fixture);
     let dying = consumer(fixture).dies_at_restart().start();
     let ended = fixture.migrate("--legacy --verify-timeout 15s").expect(33);

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use rdkafka::producer::{BaseRecord, DefaultProducerContext, ThreadedProducer};
 use zms_integration_tests::{
-    cli::{Deployment, Operator, QUICK, Repeating, check, client},
+    cli::{Operator, QUICK, Repeating, check, client},
+    deployment::Deployment,
     java::ZmsConsole,
     services::{Shared, ZooKeeperServer, ZooKeeperVersion},
     wait::await_that,
@@ -15,8 +16,8 @@ use zms_sdk::{
 };
 
 /// Adds the clusters in ZMS's format and creates the topic, without an entry.
-fn deployment_on(server: &ZooKeeperServer) -> Deployment<'static> {
-    let fixture = Deployment::on(Operator { registry: server.connect_string() });
+fn deployment_on(server: &ZooKeeperServer) -> Deployment {
+    let fixture = Deployment::of(Operator { registry: server.connect_string() });
     for (name, cluster) in [("a", Shared::get().a()), ("b", Shared::get().b())] {
         fixture.done(&format!("cluster add {name} --bootstrap {} --format properties", cluster.bootstrap()));
     }

@@ -5,8 +5,8 @@ use std::{sync::Arc, time::Duration};
 use tempfile::TempDir;
 use zms_integration_tests::{
     child,
-    cli::{Deployment, Operator, Server},
-    deployment::{LoadProducer, Pace, Workload},
+    cli::{Operator, Server},
+    deployment::{Deployment, LoadProducer, Pace, Workload},
     documents::scripts,
     guarantees::Check,
     services::{KafkaCluster, Shared, ZooKeeperServer},
@@ -73,8 +73,8 @@ impl Site {
         site
     }
 
-    pub(super) fn fixture(&self) -> Deployment<'static> {
-        Deployment::on(Operator { registry: self.zookeeper.connect_string() })
+    pub(super) fn fixture(&self) -> Deployment {
+        Deployment::of(Operator { registry: self.zookeeper.connect_string() })
     }
 
     /// Starts a producer of each topic, with the snapshot that the earlier services have written.

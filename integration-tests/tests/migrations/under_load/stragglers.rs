@@ -23,8 +23,8 @@ use zms_sdk::{
 #[tokio::test(flavor = "multi_thread")]
 async fn late_writes_to_the_source_are_handled_and_reported() {
     let deployment = Deployment::shared().await;
-    let topic = deployment.topic("late", 2).await;
-    let group = deployment.group(&topic).await;
+    let topic = deployment.add_topic("late", 2).await;
+    let group = deployment.add_group(&topic).await;
     let zms = deployment.open("member").await;
     let (handled, gate) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Semaphore::new(0)));
     let (seen, permits) = (Arc::clone(&handled), Arc::clone(&gate));

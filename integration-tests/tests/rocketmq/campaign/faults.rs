@@ -42,13 +42,13 @@ impl Fault {
         [Self::ReplaceNameServer, Self::ReplaceAllNameServers, Self::KillMaster, Self::RemoveWritePermission];
 }
 
-pub(super) struct Deployment {
+pub(super) struct Servers {
     pub(super) cluster: RocketMqCluster,
     /// Whether the two servers of each broker have swapped their roles.
     is_swapped: [bool; 2],
 }
 
-impl Deployment {
+impl Servers {
     pub(super) fn start(version: RocketMqVersion) -> Self {
         let builder = RocketMqCluster::builder(version).brokers(2).name_servers(2).slaves(Replication::Sync);
         let builder = builder.setting("inSyncReplicas", "2").setting("slaveReadEnable", "true");

@@ -27,7 +27,7 @@ use zms_sdk::{
 };
 
 use self::{
-    faults::{Deployment, Fault},
+    faults::{Fault, Servers},
     ledger::{KEYS, Ledger},
 };
 use crate::{
@@ -58,8 +58,8 @@ fn no_guarantee_breaks_while_name_servers_and_masters_fail() {
 }
 
 fn run(version: RocketMqVersion, mut random: fastrand::Rng, duration: Duration) {
-    let mut deployment = Deployment::start(version);
-    let site = Site::on(&deployment.cluster);
+    let mut servers = Servers::start(version);
+    let site = Site::on(&servers.cluster);
     site.operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
     site.operator.done(&["topic", "set", &site.name, "--producer", "deliveryTimeout=300s"]);
     let runtime = Runtime::new().unwrap();
@@ -67,7 +67,7 @@ fn run(version: RocketMqVersion, mut random: fastrand::Rng, duration: Duration) 
     let zms = runtime.block_on(site.connect());
     let calls = Arc::clone(&ledger);
     let handler = move |delivery: Delivery| calls.handled_by_sdk(number_of(&delivery), &delivery);
-    let mut java = JavaConsumer::start(&deployment.cluster, &site, "orderly");
+    let mut java = JavaConsumer::start(&servers.cluster, &site, "orderly");
     let subscription = runtime.block_on(zms.subscribe(&site.name).handle_blocking(handler)).unwrap();
     let (stop, stopped) = watch::channel(false);
     let producers: Vec<_> = (0..KEYS)
@@ -90,7 +90,7 @@ fn run(version: RocketMqVersion, mut random: fastrand::Rng, duration: Duration) 
         let mut faults = Fault::ALL;
         random.shuffle(&mut faults);
         for fault in faults {
-            deployment.inject(fault, random.usize(..2), &site.name);
+            servers.inject(fault, random.usize(..2), &site.name);
             recover(&format!("{fault:?}"), Some(&java));
         }
         ledger.stop(java);
@@ -101,11 +101,11 @@ fn run(version: RocketMqVersion, mut random: fastrand::Rng, duration: Duration) 
                 scope.spawn(|| migrate(&site, target));
                 // The delay selects the phase that the fault meets.
                 thread::sleep(delay);
-                deployment.inject(fault, random.usize(..2), &site.name);
+                servers.inject(fault, random.usize(..2), &site.name);
             });
             recover(&format!("a migration to {target} with {fault:?}"), None);
         }
-        java = rejoin(&deployment.cluster, &site);
+        java = rejoin(&servers.cluster, &site);
     }
 
     stop.send_replace(true);
@@ -123,7 +123,7 @@ fn run(version: RocketMqVersion, mut random: fastrand::Rng, duration: Duration) 
     });
     ledger.stop(java);
     let on_kafka = read_log(&Shared::get().a().direct_bootstrap(), &site.name);
-    let logs = [("r", deployment.read_log(&site.name)), ("a", on_kafka)];
+    let logs = [("r", servers.read_log(&site.name)), ("a", on_kafka)];
     println!("{version}: {}", ledger.assert_guarantees(logs));
 }
 

@@ -1,7 +1,8 @@
 //! `cluster set` and `cluster remove` break no client and hide no record.
 
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, deployment},
+    cli::{assert_contains, deployment},
+    deployment::Deployment,
     kafka::{PlainRecord, write_records},
     proxy::Proxy,
     services::Shared,

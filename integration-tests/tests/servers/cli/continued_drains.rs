@@ -1,9 +1,12 @@
 //! A drain that is continued, shared or overtaken still does what its flags and its report say.
 
-use zms_integration_tests::cli::{Background, Deployment, QUICK, assert_contains, deployment};
+use zms_integration_tests::{
+    cli::{Background, QUICK, assert_contains, deployment},
+    deployment::Deployment,
+};
 
 /// Starts a drain that waits for the backlog of the group `$T`.
-fn waiting_drain(fixture: &Deployment<'_>, flags: &str) -> Background {
+fn waiting_drain(fixture: &Deployment, flags: &str) -> Background {
     fixture.done("produce $T old --partition 0");
     fixture.done("group add $T --topic $T");
     let drain =

@@ -8,10 +8,8 @@ use rdkafka::{
 };
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{
-        Deployment, QUICK, RETIRE, assert_contains, assert_found, check, commit_on_a, deployment, letter,
-        migrate_to,
-    },
+    cli::{QUICK, RETIRE, assert_contains, assert_found, check, commit_on_a, deployment, letter, migrate_to},
+    deployment::Deployment,
     kafka::{PlainRecord, client, consumer, read_records, write_records},
     wait::{await_that, block_on},
 };
@@ -20,7 +18,7 @@ fn losses(kind: &str, group: Option<&str>, count: u64) -> Value {
     json!([{ "kind": kind, "group": group, "count": count }])
 }
 
-fn write_three_hours_ago(fixture: &Deployment<'_>, count: usize) {
+fn write_three_hours_ago(fixture: &Deployment, count: usize) {
     let now = i64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap();
     let producer: FutureProducer = client(fixture.source()).create().unwrap();
     for _ in 0..count {

@@ -5,10 +5,8 @@ use std::process::Stdio;
 
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{
-        Background, Deployment, RETIRE, assert_contains, assert_found, check, migrate_to, migrate_with,
-        sdk_admin,
-    },
+    cli::{Background, RETIRE, assert_contains, assert_found, check, migrate_to, migrate_with, sdk_admin},
+    deployment::Deployment,
     java,
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::{TIMEOUT, await_that},
@@ -22,7 +20,7 @@ use zms_sdk::{
 const RETIRE_B: &str = "topic retire $T --cluster b --accept-auto-creation";
 
 /// The group reads another topic, which no command can tell.
-fn start_share_group(fixture: &Deployment<'_>) -> Background {
+fn start_share_group(fixture: &Deployment) -> Background {
     let mut reader = java::command(KafkaVersion::Current, "plain.ShareReader");
     reader.args([&fixture.source().direct_bootstrap(), "/dev/null", "workers"]);
     let reader = Background::start(reader.stdin(Stdio::piped()));
@@ -32,7 +30,7 @@ fn start_share_group(fixture: &Deployment<'_>) -> Background {
     reader
 }
 
-fn send_and_consume(fixture: &Deployment<'_>) {
+fn send_and_consume(fixture: &Deployment) {
     fixture.produce("x\n");
     fixture.done("consume $T --max 1");
 }

@@ -1,15 +1,13 @@
 //! Another team's topic with the name of one of ours.
 
 use zms_integration_tests::{
-    cli::{
-        Deployment, RETIRE, assert_contains, assert_found, check, deployment, migrate_to,
-        pool_with_a_full_cluster,
-    },
+    cli::{RETIRE, assert_contains, assert_found, check, deployment, migrate_to, pool_with_a_full_cluster},
+    deployment::Deployment,
     kafka::{PlainRecord, read_records, write_records},
     services::KafkaCluster,
 };
 
-fn create_namesake(fixture: &Deployment<'_>, cluster: &KafkaCluster) -> Vec<PlainRecord> {
+fn create_namesake(fixture: &Deployment, cluster: &KafkaCluster) -> Vec<PlainRecord> {
     let records = vec![PlainRecord::text("key", "of another team")];
     cluster.create_topic(&fixture.topic, 2).unwrap();
     write_records(cluster, &fixture.topic, 0, &records);

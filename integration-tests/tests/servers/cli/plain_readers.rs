@@ -10,7 +10,8 @@ use rdkafka::{
     consumer::{CommitMode, Consumer},
 };
 use zms_integration_tests::{
-    cli::{Deployment, Repeating, assert_found, check, deployment, migrate_to},
+    cli::{Repeating, assert_found, check, deployment, migrate_to},
+    deployment::Deployment,
     kafka::{commit, consumer},
 };
 
@@ -18,7 +19,7 @@ const JOB: &str = "$T-job";
 /// It is base64 with a first byte that Kafka Streams ignores, and an empty list for the parallel consumer.
 const TAG: &str = "bAAAzms1PlainStartOffset";
 
-fn commit_on_target(fixture: &Deployment<'_>, offsets: &[i64], metadata: &str) {
+fn commit_on_target(fixture: &Deployment, offsets: &[i64], metadata: &str) {
     let mut list = TopicPartitionList::new();
     for (partition, offset) in (0..).zip(offsets) {
         let mut entry = list.add_partition(&fixture.topic, partition);

@@ -1,13 +1,14 @@
 //! The state of a plain group improves only by evidence, and can get worse again.
 
 use rdkafka::{Offset, TopicPartitionList, admin::AdminOptions};
-use zms_integration_tests::cli::{
-    Deployment, RETIRE, admin, assert_contains, block_on, check, deployment, migrate_to,
+use zms_integration_tests::{
+    cli::{RETIRE, admin, assert_contains, block_on, check, deployment, migrate_to},
+    deployment::Deployment,
 };
 
 const JOB: &str = "$T-job";
 
-fn with_job() -> Deployment<'static> {
+fn with_job() -> Deployment {
     let fixture = deployment("");
     fixture.run_job(fixture.source(), JOB, "$T");
     fixture

@@ -2,7 +2,8 @@
 
 use zms_integration_tests::{
     child,
-    cli::{Deployment, Operator, assert_contains, assert_found},
+    cli::{Operator, assert_contains, assert_found},
+    deployment::Deployment,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, block_on},
 };

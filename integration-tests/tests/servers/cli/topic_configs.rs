@@ -1,7 +1,8 @@
 //! The topic configs of the default broker, beside those that migrations and the deletion guard know.
 
 use zms_integration_tests::{
-    cli::{Deployment, assert_contains, check, cluster_a, deployment, migrate_to},
+    cli::{assert_contains, check, cluster_a, deployment, migrate_to},
+    deployment::Deployment,
     services::{KafkaCluster, Shared},
     wait::TIMEOUT,
 };

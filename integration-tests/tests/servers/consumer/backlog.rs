@@ -40,8 +40,8 @@ impl Site {
     fn new(clusters: &[(&str, &KafkaCluster)], backlog: &Backlog) -> Self {
         let source = clusters[0].1.clone();
         let deployment = block_on(Deployment::on(Shared::get().zookeeper(), clusters));
-        let topic = block_on(deployment.topic("backlog", backlog.partitions));
-        let group = block_on(deployment.group(&topic));
+        let topic = block_on(deployment.add_topic("backlog", backlog.partitions));
+        let group = block_on(deployment.add_group(&topic));
         let stored_bytes = backlog.fill(&source, topic.as_str());
         Self { source, deployment, topic, group, stored_bytes }
     }
@@ -190,8 +190,8 @@ fn a_live_partition_goes_on_beside_a_stuck_one_whose_batches_exceed_the_budget()
     let backlog = Backlog { batch_size: 5_000_000, ..Backlog::new(&shape, 12_000) };
     let source = Shared::get().a();
     let deployment = block_on(Deployment::on(Shared::get().zookeeper(), &[("a", source)]));
-    let topic = block_on(deployment.topic("backlog", 2));
-    let group = block_on(deployment.group(&topic));
+    let topic = block_on(deployment.add_topic("backlog", 2));
+    let group = block_on(deployment.add_group(&topic));
     let padded = |count| vec![PlainRecord::text("key", &"x".repeat(1000)); count];
     backlog.fill(source, topic.as_str());
     let zms = block_on(deployment.open("service"));

@@ -25,8 +25,8 @@ fn only(name: &str, value: &str) -> impl FnMut(&mut GroupMeta) {
 #[tokio::test(flavor = "multi_thread")]
 async fn consumer_rolls_back_settings_that_the_broker_rejects() {
     let deployment = Deployment::shared().await;
-    let topic = deployment.topic("rollback", 1).await;
-    let (group, zms) = (deployment.group(&topic).await, deployment.open("rollback").await);
+    let topic = deployment.add_topic("rollback", 1).await;
+    let (group, zms) = (deployment.add_group(&topic).await, deployment.open("rollback").await);
     let handled = Arc::new(AtomicUsize::new(0));
     let counter = Arc::clone(&handled);
     let count = move |_: Delivery| {
@@ -52,13 +52,13 @@ async fn consumer_rolls_back_settings_that_the_broker_rejects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_are_listed_with_their_partitions_in_both_group_protocols() {
     let deployment = Deployment::shared().await;
-    let (topic, zms) = (deployment.topic("members", 2).await, deployment.open("members").await);
+    let (topic, zms) = (deployment.add_topic("members", 2).await, deployment.open("members").await);
     let name = deployment.admin().topic(&topic).await.unwrap().cluster;
     let cluster =
         cluster_spec(&name, &deployment.admin().cluster(&name).await.unwrap(), ChangeId::default()).unwrap();
     let kafka = KafkaEngine::new().open_admin(&cluster.spec).unwrap();
     for protocol in ["classic", "consumer"] {
-        let group = deployment.group(&topic).await;
+        let group = deployment.add_group(&topic).await;
         deployment
             .admin()
             .set_group(&group, Safety::Checked, only("group.protocol", protocol))

@@ -21,8 +21,8 @@ async fn take(stream: &mut DeliveryStream, count: usize) -> Vec<PendingDelivery>
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn undecodable_messages_reach_the_dead_letter_topic_with_their_cause() {
     let deployment = Deployment::shared().await;
-    let (topic, dead_letters) = (deployment.topic("json", 1).await, deployment.topic("dlq", 1).await);
-    let (group, zms) = (deployment.group(&topic).await, deployment.open("service").await);
+    let (topic, dead_letters) = (deployment.add_topic("json", 1).await, deployment.add_topic("dlq", 1).await);
+    let (group, zms) = (deployment.add_group(&topic).await, deployment.open("service").await);
     for message in [Message::new("{"), Message::tombstone("7"), Message::new(""), Message::new(r#"{"id":7}"#)]
     {
         zms.send(topic.as_str(), message).await.unwrap();
@@ -54,8 +54,8 @@ async fn undecodable_messages_reach_the_dead_letter_topic_with_their_cause() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_next_member_gets_exactly_the_deliveries_that_a_stream_did_not_acknowledge() {
     let deployment = Deployment::shared().await;
-    let topic = deployment.topic("stream", 1).await;
-    let (group, zms) = (deployment.group(&topic).await, deployment.open("service").await);
+    let topic = deployment.add_topic("stream", 1).await;
+    let (group, zms) = (deployment.add_group(&topic).await, deployment.open("service").await);
     let sends = (0..201).map(|id| zms.send(topic.as_str(), Message::new(id.to_string())));
     futures_util::future::try_join_all(sends).await.unwrap();
 

@@ -36,8 +36,8 @@ fn numbers(range: std::ops::Range<usize>) -> Vec<usize> {
 
 async fn setup(partitions: i32) -> (Deployment, TopicName, GroupName, Zms) {
     let deployment = Deployment::shared().await;
-    let topic = deployment.topic("modes", partitions).await;
-    let group = deployment.group(&topic).await;
+    let topic = deployment.add_topic("modes", partitions).await;
+    let group = deployment.add_group(&topic).await;
     let zms = deployment.open("service").await;
     (deployment, topic, group, zms)
 }

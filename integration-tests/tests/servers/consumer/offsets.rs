@@ -36,8 +36,8 @@ impl Fixture {
     }
 
     async fn on(deployment: Deployment, partitions: i32) -> Self {
-        let topic = deployment.topic("offsets", partitions).await;
-        let group = deployment.group(&topic).await;
+        let topic = deployment.add_topic("offsets", partitions).await;
+        let group = deployment.add_group(&topic).await;
         let (kafka, zms) = (deployment.clusters()[0].1.clone(), deployment.open("service").await);
         Self { deployment, kafka, topic, group, zms, handled: Recorder::new(), checked: AtomicUsize::new(0) }
     }

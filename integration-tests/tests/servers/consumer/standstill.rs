@@ -26,8 +26,8 @@ impl Site {
     fn new(partitions: i32) -> Self {
         let cluster = Shared::get().a();
         let deployment = block_on(Deployment::on(Shared::get().zookeeper(), &[("a", cluster)]));
-        let topic = block_on(deployment.topic("standstill", partitions));
-        let group = block_on(deployment.group(&topic)).to_string();
+        let topic = block_on(deployment.add_topic("standstill", partitions));
+        let group = block_on(deployment.add_group(&topic)).to_string();
         let zms = block_on(deployment.open(topic.as_str()));
         Self { cluster, topic: topic.to_string(), group, zms }
     }
@@ -138,7 +138,7 @@ fn an_idle_partition_whose_leader_is_silent_or_missing_is_not_healthy() {
     let deployment = block_on(Deployment::on(Shared::get().zookeeper(), &[("a", &cluster)]));
     let (topic, home) = ("orders".parse().unwrap(), "a".parse().unwrap());
     block_on(deployment.admin().add_topic(&topic, zms_sdk::admin::Format::Json, &home, |_| ())).unwrap();
-    let (group, zms) = (block_on(deployment.group(&topic)), block_on(deployment.open("service")));
+    let (group, zms) = (block_on(deployment.add_group(&topic)), block_on(deployment.open("service")));
     let subscriber = zms.subscribe(group.as_str()).stuck_after(Duration::from_secs(5));
     let subscription = block_on(Recorder::new().join(subscriber));
 

@@ -96,7 +96,7 @@ impl Site {
         block_on(deployment.admin().add_topic(&topic, Format::Json, &"a".parse().unwrap(), |_| ())).unwrap();
         let zms = block_on(deployment.open("service"));
         let groups = [Behaviour::Runs, Behaviour::RunsByKey, Behaviour::Pauses, Behaviour::Restarts]
-            .map(|it| Group::start(&zms, block_on(deployment.group(&topic)), it, Arc::default()));
+            .map(|it| Group::start(&zms, block_on(deployment.add_group(&topic)), it, Arc::default()));
         Self { cluster, topic, zms, groups: groups.into() }
     }
 

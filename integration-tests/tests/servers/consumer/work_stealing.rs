@@ -16,8 +16,8 @@ async fn all_workers_run_with_and_without_stealing() {
 }
 
 async fn check_concurrency(deployment: &Deployment, stealing: bool) {
-    let topic = deployment.topic("stealing", 16).await;
-    let group = deployment.group(&topic).await;
+    let topic = deployment.add_topic("stealing", 16).await;
+    let group = deployment.add_group(&topic).await;
     let services = join_all(["m0", "m1", "m2", "m3"].map(|name| deployment.open(name))).await;
     let handled = Recorder::new();
     handled.hold_all();

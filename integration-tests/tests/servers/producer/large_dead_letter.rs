@@ -8,8 +8,9 @@ use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, SendError};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letter_of_a_maximum_size_message_fits_with_its_headers() {
     let deployment = Deployment::shared().await;
-    let (topic, dead_letters) = (deployment.topic("large", 1).await, deployment.topic("dlq", 1).await);
-    let group = deployment.group(&topic).await;
+    let (topic, dead_letters) =
+        (deployment.add_topic("large", 1).await, deployment.add_topic("dlq", 1).await);
+    let group = deployment.add_group(&topic).await;
     let zms = deployment.open("service").await;
     // librdkafka reserves 36 of the 1,000,000 bytes for a record's framing.
     for size in [999_800, 999_964] {

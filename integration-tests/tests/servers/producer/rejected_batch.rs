@@ -20,8 +20,8 @@ async fn batches_shrink_with_the_limit_of_their_topic_and_keep_its_order() {
     let cluster =
         block_in_place(|| KafkaCluster::builder().round_trip(Duration::from_millis(20)).start()).unwrap();
     let deployment = Deployment::on(block_in_place(Shared::get).zookeeper(), &[("a", &cluster)]).await;
-    let narrow = deployment.topic("narrow", PARTITIONS).await;
-    let neighbour = deployment.topic("neighbour", PARTITIONS).await;
+    let narrow = deployment.add_topic("narrow", PARTITIONS).await;
+    let neighbour = deployment.add_topic("neighbour", PARTITIONS).await;
     let probe = deployment.open("probe").await;
     let zms = deployment.open("service").await;
     let numbered = |number: i32| Message::new(format!("{number:1000}")).partition(number % PARTITIONS);

@@ -59,7 +59,7 @@ async fn a_send_succeeds_only_if_the_broker_has_stored_it() {
         ("unseen", None, unknown, &["2"]),
         ("expired", Some(Message::new("0").timestamp_ms(1)), unknown, &["0", "2"]),
     ] {
-        let topic = fixture.deployment.topic(producer, 1).await;
+        let topic = fixture.deployment.add_topic(producer, 1).await;
         assert!(fixture.stored(&topic).is_empty());
         if let Some(message) = earlier {
             fixture.zms.send(topic.as_str(), message).await.unwrap();
@@ -77,7 +77,7 @@ async fn a_send_succeeds_only_if_the_broker_has_stored_it() {
 #[ignore = "slow: ./dev test long"]
 async fn a_stored_message_of_a_known_producer_succeeds_although_its_request_has_failed() {
     let fixture = Fixture::start().await;
-    let topic = fixture.deployment.topic("orders", 1).await;
+    let topic = fixture.deployment.add_topic("orders", 1).await;
     fixture.zms.send(topic.as_str(), Message::new("0")).await.unwrap();
     fixture.cluster.broker(0).store_and_fail_next_write(topic.as_str());
     let results = fixture.zms.send_batch(topic.as_str(), ["1", "2"].map(Message::new).to_vec()).await;
@@ -91,9 +91,9 @@ async fn a_stored_message_of_a_known_producer_succeeds_although_its_request_has_
 #[ignore = "slow: ./dev test long"]
 async fn a_dead_letter_that_the_broker_has_skipped_is_sent_again() {
     let fixture = Fixture::start().await;
-    let topic = fixture.deployment.topic("orders", 2).await;
-    let dead_letters = fixture.deployment.topic("dlq", 1).await;
-    let group = fixture.deployment.group(&topic).await;
+    let topic = fixture.deployment.add_topic("orders", 2).await;
+    let dead_letters = fixture.deployment.add_topic("dlq", 1).await;
+    let group = fixture.deployment.add_group(&topic).await;
     for partition in 0..2 {
         let message = Message::new(partition.to_string()).partition(partition);
         fixture.zms.send(topic.as_str(), message).await.unwrap();
@@ -126,7 +126,7 @@ async fn nothing_is_inferred_beyond_the_expiration_that_zmsctl_has_recorded() {
         operator.run_line(&remedy).expect(0);
         assert!(!operator.run_line("doctor").stdout.contains("forgets idle producers"));
     });
-    let topic = fixture.deployment.topic("orders", 1).await;
+    let topic = fixture.deployment.add_topic("orders", 1).await;
     let now_ms = rdkafka::util::current_time_millis();
     fixture.zms.send(topic.as_str(), Message::new("0").timestamp_ms(now_ms - 120_000)).await.unwrap();
     let other = fixture.deployment.open("other").await;
@@ -141,7 +141,7 @@ async fn nothing_is_inferred_beyond_the_expiration_that_zmsctl_has_recorded() {
 #[ignore = "slow: ./dev test long"]
 async fn nothing_is_inferred_for_a_dead_letter_or_a_retry() {
     let fixture = Fixture::start().await;
-    let topic = fixture.deployment.topic("orders", 1).await;
+    let topic = fixture.deployment.add_topic("orders", 1).await;
     fixture.zms.send(topic.as_str(), Message::new("0")).await.unwrap();
     for header in ["__zms.dlq.error", "__zms.retry.due"] {
         fixture.cluster.broker(0).store_and_fail_next_write(topic.as_str());
@@ -155,7 +155,7 @@ async fn nothing_is_inferred_for_a_dead_letter_or_a_retry() {
 #[ignore = "slow: ./dev test long"]
 async fn a_stored_message_whose_retry_comes_too_late_is_unknown() {
     let fixture = Fixture::start().await;
-    let topic = fixture.deployment.topic("orders", 1).await;
+    let topic = fixture.deployment.add_topic("orders", 1).await;
     let options = ProducerOptions::new()
         .property("retry.backoff.ms", "300000")
         .property("retry.backoff.max.ms", "300000");

@@ -12,7 +12,8 @@ use rdkafka::{
     groups::GroupInfo,
 };
 use zms_integration_tests::{
-    cli::{Background, Deployment, admin, block_on, client},
+    cli::{Background, admin, block_on, client},
+    deployment::Deployment,
     java,
     recorder::Recorder,
     services::{KafkaCluster, KafkaVersion, Shared},
@@ -22,7 +23,7 @@ use zms_sdk::{Subscriber, Subscription, Zms, registry::ZooKeeper, spi::Registry}
 
 /// A topic with four partitions on cluster `a`, and a group of the same name.
 pub(super) struct Group {
-    pub(super) fixture: Deployment<'static>,
+    pub(super) fixture: Deployment,
     pub(super) cluster: &'static KafkaCluster,
     /// The handler of the SDK members.
     handled: Recorder,

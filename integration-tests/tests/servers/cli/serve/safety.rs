@@ -4,7 +4,8 @@ use std::{io::Read, net::TcpStream};
 
 use serde_json::json;
 use zms_integration_tests::{
-    cli::{Deployment, Operator, Server, assert_contains},
+    cli::{Operator, Server, assert_contains},
+    deployment::Deployment,
     services::Shared,
     wait::TIMEOUT,
 };

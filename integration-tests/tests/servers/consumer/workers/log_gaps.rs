@@ -37,8 +37,8 @@ fn committed(sub: &Subscription) -> Option<i64> {
 
 async fn setup() -> (Deployment, TopicName, GroupName, Zms) {
     let deployment = Deployment::shared().await;
-    let topic = deployment.topic("log", 1).await;
-    let group = deployment.group(&topic).await;
+    let topic = deployment.add_topic("log", 1).await;
+    let group = deployment.add_group(&topic).await;
     let zms = deployment.open("service").await;
     (deployment, topic, group, zms)
 }

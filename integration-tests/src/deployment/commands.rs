@@ -1,78 +1,32 @@
-//! The fixture for tests that migrate a topic between real clusters.
+//! Changes and inspects a deployment through `zmsctl`. These calls block.
+//!
+//! In command lines, znode paths and ACLs, `$T` stands for the deployment's topic and `$U` for its user.
 
-use std::{collections::BTreeMap, sync::OnceLock};
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
+
+use std::collections::BTreeMap;
 
 use rdkafka::admin::{AdminOptions, AlterConfig, ConfigSource, ResourceSpecifier};
 use serde_json::{Value, json};
-use zms_sdk::{registry::ZooKeeper, spi::Registry};
 
-use super::Operator;
+use super::Deployment;
 use crate::{
     child::{Background, Exited},
+    cli::{Operator, QUICK},
     kafka::{REQUEST_TIMEOUT, admin},
     proxy::Proxy,
     services::{KafkaCluster, Shared},
     wait::{await_that, block_on},
 };
 
-/// Shortens a migration's waits, which is safe without lagging followers or late writers.
-pub const QUICK: &str = "--replica-lag 1s --linger 1s";
-/// [`QUICK`] as separate arguments.
-pub const QUICK_ARGS: [&str; 4] = ["--replica-lag", "1s", "--linger", "1s"];
-
-/// A registry of its own, and a topic to migrate from cluster `a` to cluster `b`.
-///
-/// In command lines, znode paths and ACLs, `$T` stands for the topic and `$U` for the user.
-pub struct Deployment<'a> {
-    /// The operator who runs the commands.
-    pub operator: Operator,
-    /// The topic's unique name.
-    pub topic: String,
-    clusters: Option<[&'a KafkaCluster; 2]>,
-    /// Taken on first use, because the number of test users is limited.
-    user: OnceLock<String>,
-    session: OnceLock<ZooKeeper>,
-}
-
-impl<'a> Deployment<'a> {
+impl Deployment {
     /// Registers both clusters, and creates and registers the topic. `options` are those of `topic create`.
-    pub fn new(a: &'a KafkaCluster, b: &'a KafkaCluster, options: &str) -> Self {
+    pub fn new(a: &KafkaCluster, b: &KafkaCluster, options: &str) -> Self {
         let fixture = Self::between(Operator::new(), a, b);
         fixture.done(&format!("cluster add a --bootstrap {}", a.direct_bootstrap()));
         fixture.done(&format!("cluster add b --bootstrap {}", b.direct_bootstrap()));
         fixture.create(a, &format!("--cluster a --register {options}"));
         fixture
-    }
-
-    /// Names the source and the target, and leaves it to the test to register them.
-    pub fn between(operator: Operator, source: &'a KafkaCluster, target: &'a KafkaCluster) -> Self {
-        Self { clusters: Some([source, target]), ..Self::on(operator) }
-    }
-
-    /// Uses an empty registry, and no clusters.
-    pub fn empty() -> Self {
-        Self::on(Operator::new())
-    }
-
-    /// Uses the operator's registry, and no clusters.
-    pub fn on(operator: Operator) -> Self {
-        Self {
-            operator,
-            topic: Shared::unique("orders"),
-            clusters: None,
-            user: OnceLock::new(),
-            session: OnceLock::new(),
-        }
-    }
-
-    /// Returns the cluster that the topic starts on.
-    pub fn source(&self) -> &'a KafkaCluster {
-        self.clusters.unwrap()[0]
-    }
-
-    /// Returns the cluster that the topic migrates to.
-    pub fn target(&self) -> &'a KafkaCluster {
-        self.clusters.unwrap()[1]
     }
 
     /// The operator's user on clusters with an authorizer.
@@ -84,11 +38,6 @@ impl<'a> Deployment<'a> {
     pub fn expand(&self, text: &str) -> String {
         let text = text.replace("$T", &self.topic);
         if text.contains("$U") { text.replace("$U", self.user()) } else { text }
-    }
-
-    /// A registry session that lasts as long as the fixture.
-    pub fn registry(&self) -> &ZooKeeper {
-        self.session.get_or_init(|| self.operator.connect())
     }
 
     /// Returns the data of a znode, or `None` if it does not exist.

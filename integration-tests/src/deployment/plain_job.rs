@@ -1,5 +1,7 @@
 //! A batch job without the SDK, and its state as `zmsctl` shows it.
 
+#![allow(clippy::unwrap_used, clippy::missing_panics_doc, reason = "a failure in a helper fails the test")]
+
 use std::{collections::BTreeMap, time::Duration};
 
 use rdkafka::{
@@ -17,7 +19,7 @@ use crate::{
     wait::{await_that, block_on},
 };
 
-impl Deployment<'_> {
+impl Deployment {
     /// Joins `group`, reads `topic` to its end, commits and leaves. Without offsets it starts at the end, as
     /// Kafka's consumers do by default. Returns the sorted payloads.
     pub fn run_job(&self, cluster: &KafkaCluster, group: &str, topic: &str) -> Vec<String> {
