@@ -40,6 +40,8 @@ use order::LaneOrder;
 use receipts::{FixedPartition, StoredInOrder};
 
 pub use new_epoch::CopiesOnlyInNewEpochs;
+#[cfg(test)]
+pub(crate) use new_epoch::batch_of_two;
 pub use record::Record;
 pub use send_results::{CheckedSends, Claim, Log, LogRecord, SendResults};
 pub use violations::Violations;

@@ -37,11 +37,12 @@ impl CopiesOnlyInNewEpochs {
         Self::in_directories(name, directories.collect(), topic)
     }
 
-    fn in_directories(cluster: &str, log_directories: Vec<PathBuf>, topic: &str) -> Self {
+    pub(crate) fn in_directories(cluster: &str, log_directories: Vec<PathBuf>, topic: &str) -> Self {
         Self { cluster: cluster.into(), topic: topic.into(), log_directories, positions: BTreeMap::new() }
     }
 
-    fn is_in_new_epoch(&self, earlier: &Position, copy: &Position) -> bool {
+    /// Returns whether the log shows that the writer of `earlier` has written `copy` in a later epoch.
+    pub(crate) fn is_in_new_epoch(&self, earlier: &Position, copy: &Position) -> bool {
         let shows_it = |directory: &PathBuf| {
             let partition = directory.join(format!("{}-{}", self.topic, copy.partition));
             let writers = writer(&partition, earlier.offset).zip(writer(&partition, copy.offset));
@@ -102,21 +103,23 @@ fn writer_in_segment(mut batches: &[u8], offset: i64) -> Option<Writer> {
     }
 }
 
+/// Returns the bytes of a record batch, with only the fields that the check reads.
 #[cfg(test)]
-mod tests {
+pub(crate) fn batch_of_two(first_offset: i64, producer: i64, epoch: i16) -> Vec<u8> {
     use bytes::BufMut;
 
-    use super::*;
+    let mut batch = vec![0; 100];
+    (&mut batch[..]).put_i64(first_offset);
+    (&mut batch[LENGTH_AT..]).put_i32(88);
+    (&mut batch[LAST_OFFSET_DELTA_AT..]).put_i32(1);
+    (&mut batch[PRODUCER_ID_AT..]).put_i64(producer);
+    (&mut batch[PRODUCER_EPOCH_AT..]).put_i16(epoch);
+    batch
+}
 
-    fn batch_of_two(first_offset: i64, producer: i64, epoch: i16) -> Vec<u8> {
-        let mut batch = vec![0; 100];
-        (&mut batch[..]).put_i64(first_offset);
-        (&mut batch[LENGTH_AT..]).put_i32(88);
-        (&mut batch[LAST_OFFSET_DELTA_AT..]).put_i32(1);
-        (&mut batch[PRODUCER_ID_AT..]).put_i64(producer);
-        (&mut batch[PRODUCER_EPOCH_AT..]).put_i16(epoch);
-        batch
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
 
     #[test]
     fn a_copy_needs_a_later_epoch_of_the_same_producer() {

@@ -96,7 +96,7 @@ pub fn all(programs: Programs, length: Duration, seed: u64) {
     }
     // One of these topics only fails over, and operators migrate the other.
     let broadcast = [0, TOPICS_PER_CLUSTER + 1].map(|index| site.add_broadcast_group(&topics[index]));
-    let audit = Mutex::new(Audit::new(&[&topics[..], &broadcast].concat()));
+    let audit = Mutex::new(Audit::new(site, &[&topics[..], &broadcast].concat()));
     let watchers = audit.lock().watch_commits(site, MAX_PARTITIONS.into());
     let groups = broadcast.iter().map(|topic| topic.group.to_string()).collect();
     let reader = Service::Consume(Members { groups, ..Members::default() });

@@ -13,7 +13,7 @@ use super::site::{Site, Topic};
 use super::timeline::{Change, Effect, OPEN};
 use super::{ensure, fail};
 use crate::deployment::OffsetWatcher;
-use crate::guarantees::CheckedSends;
+use crate::guarantees::{CheckedSends, CopiesOnlyInNewEpochs};
 use crate::multiprocess::journal::{Entry, Journal, Span, Tail, now};
 use crate::multiprocess::{Members, check_sends};
 
@@ -69,14 +69,20 @@ pub(super) struct Audit {
 }
 
 impl Audit {
-    pub(super) fn new(topics: &[Topic]) -> Self {
+    pub(super) fn new(site: &Site, topics: &[Topic]) -> Self {
+        let logs_of = |topic: &Topic| {
+            let clusters = site.deployment.clusters().iter();
+            clusters
+                .map(|(name, cluster)| CopiesOnlyInNewEpochs::on(name.as_str(), cluster, topic.name.as_str()))
+                .collect()
+        };
         let audit = |topic: &Topic| TopicAudit {
             topic: topic.clone(),
             tails: Vec::new(),
             send_journals: Vec::new(),
             pending: BTreeMap::new(),
             read: 0,
-            checker: TopicChecker::new(topic.name.as_str()),
+            checker: TopicChecker::new(topic.name.as_str(), logs_of(topic)),
             acknowledgements: HashMap::new(),
             calls: BTreeMap::new(),
             backlog: HashMap::new(),

@@ -1,17 +1,22 @@
 //! Passes one topic's messages to its [`Guarantees`], and accepts a duplicate or a reordering that they find only
 //! where the [`Timeline`] permits it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Duration;
 
 use super::timeline::{Subject, Timeline};
-use crate::guarantees::{Anomaly, Check, Guarantees, Position, Record, Stream, Violations};
+use crate::guarantees::{
+    Anomaly, Check, CopiesOnlyInNewEpochs, Guarantees, Position, Record, Stream, Violations,
+};
 use crate::multiprocess::journal::{Entry, Span};
 
 /// How long the times of a send are kept. A message that is handled later is judged like an unacknowledged one.
 const SEND_HISTORY: Duration = Duration::from_secs(900);
 /// One in this many messages is tested for the exemptions that would apply to it.
 const COVERAGE_SAMPLE: u64 = 101;
+/// How many positions are kept for each stream. A new leader stores only the records of the requests in flight
+/// again, so such a copy follows its original closely.
+const RECENT_POSITIONS: usize = 256;
 
 const REORDERED: &str = "G3 out of order";
 const OVERLAPPED: &str = "G3 handled at the same time";
@@ -59,6 +64,20 @@ struct StreamState {
     sends: BTreeMap<u64, Span>,
     /// The last call, and the location of its message.
     last_call: Option<(Span, Position)>,
+    /// The numbers and locations of the last handled messages, oldest first.
+    recent: VecDeque<(u64, Position)>,
+}
+
+impl StreamState {
+    /// Notes a message's location, and returns another one that it had recently.
+    fn note_position(&mut self, number: u64, at: &Position) -> Option<Position> {
+        let other = self.recent.iter().find(|(known, position)| *known == number && position != at).cloned();
+        if self.recent.len() == RECENT_POSITIONS {
+            self.recent.pop_front();
+        }
+        self.recent.push_back((number, at.clone()));
+        other.map(|(_, position)| position)
+    }
 }
 
 /// The checker of a topic with one group.
@@ -67,6 +86,8 @@ pub(super) struct TopicChecker {
     topic: String,
     /// No fault exempts from these.
     always: Guarantees,
+    /// The topic's log on each cluster.
+    logs: Vec<CopiesOnlyInNewEpochs>,
     streams: HashMap<Stream, StreamState>,
     /// For each cluster and partition, the end of the last call for each offset that is not known to be committed.
     uncommitted: HashMap<(String, i32), BTreeMap<i64, Duration>>,
@@ -75,10 +96,11 @@ pub(super) struct TopicChecker {
 }
 
 impl TopicChecker {
-    pub(super) fn new(topic: &str) -> Self {
+    pub(super) fn new(topic: &str, logs: Vec<CopiesOnlyInNewEpochs>) -> Self {
         Self {
             topic: topic.to_owned(),
             always: Guarantees::of_group(topic, Check::ALWAYS),
+            logs,
             streams: HashMap::new(),
             uncommitted: HashMap::new(),
             violations: BTreeMap::new(),
@@ -128,6 +150,7 @@ impl TopicChecker {
         let uncommitted = self.uncommitted.entry((at.cluster.clone(), at.partition)).or_default();
         let earlier_call = uncommitted.insert(at.offset, call.ended);
         let state = self.streams.entry(stream.clone()).or_default();
+        let original = state.note_position(*number, at);
         let running = state.last_call.replace((call, at.clone())).filter(|(last, _)| call.began < last.ended);
 
         let topic = self.topic.clone();
@@ -160,7 +183,16 @@ impl TopicChecker {
                     earlier_call.map_or(" after its commit".to_owned(), |at| format!(" and at {at:.1?}"));
                 self.judge(REDELIVERED, reason, || describe(earlier));
             }
-            Some(Anomaly::Copied) => self.judge(COPIED, copy(), || describe(String::new())),
+            Some(Anomaly::Copied) => {
+                let new_leader = || {
+                    let (message, original) = message.zip(original)?;
+                    let is_in_new_epoch = self.logs.iter().any(|log| log.is_in_new_epoch(&original, at));
+                    (is_in_new_epoch && timeline.may_change_leaders(&at.cluster, message.sent))
+                        .then_some("in a new producer epoch after a change of leader")
+                };
+                let reason = copy().or_else(new_leader);
+                self.judge(COPIED, reason, || describe(String::new()));
+            }
             Some(Anomaly::Reordered { after }) => {
                 self.judge(REORDERED, reordering(&at.cluster), || {
                     describe(format!(" after message {after}"))
@@ -221,6 +253,7 @@ mod tests {
 
     use super::super::timeline::{Change, Effect};
     use super::*;
+    use crate::guarantees::batch_of_two;
 
     fn seconds(began: u64, ended: u64) -> Span {
         Span { began: Duration::from_secs(began), ended: Duration::from_secs(ended) }
@@ -228,12 +261,21 @@ mod tests {
 
     /// Acknowledges messages 0 and 1 at 100 s, and handles `calls` of (second, cluster, offset, number).
     fn check(timeline: &Timeline, commit: Option<u64>, calls: &[(u64, &str, i64, u64)]) -> String {
+        check_with(Vec::new(), timeline, commit, calls)
+    }
+
+    fn check_with(
+        logs: Vec<CopiesOnlyInNewEpochs>,
+        timeline: &Timeline,
+        commit: Option<u64>,
+        calls: &[(u64, &str, i64, u64)],
+    ) -> String {
         let record = |cluster: &str, offset, number| Record {
             stream: Stream { producer: "p".into(), key: "k".into() },
             number,
             at: Position { cluster: cluster.into(), partition: 0, offset },
         };
-        let mut checker = TopicChecker::new("t");
+        let mut checker = TopicChecker::new("t", logs);
         for number in 0..2 {
             let (record, span) = (record("a", -1, number), seconds(100, 100));
             checker.note_send(&record, span);
@@ -315,5 +357,23 @@ mod tests {
         let calls = [(101, "a", 0, 0), (102, "a", 1, 1), (103, "b", 0, 1)];
         assert_eq!(check(&failover("t", seconds(100, 150)), None, &calls), "");
         assert!(check(&failover("t", seconds(50, 150)), None, &calls).contains(COPIED));
+    }
+
+    #[test]
+    fn a_broker_fault_permits_a_copy_only_in_a_new_producer_epoch() {
+        let directory = tempfile::tempdir().unwrap();
+        let partition = directory.path().join("t-0");
+        std::fs::create_dir(&partition).unwrap();
+        let batches = [batch_of_two(0, 7, 0), batch_of_two(2, 7, 0), batch_of_two(4, 7, 1)];
+        std::fs::write(partition.join("0.log"), batches.concat()).unwrap();
+        let fault = with_fault(Effect::StaleMember { cluster: Some("a".into()) }, seconds(99, 105));
+        for (timeline, offset, is_permitted) in
+            [(&fault, 4, true), (&fault, 2, false), (&Timeline::default(), 4, false)]
+        {
+            let log = CopiesOnlyInNewEpochs::in_directories("a", vec![directory.path().into()], "t");
+            let calls = [(101, "a", 0, 0), (102, "a", 1, 1), (103, "a", offset, 1)];
+            let found = check_with(vec![log], timeline, None, &calls);
+            assert_eq!(found.is_empty(), is_permitted, "{found}");
+        }
     }
 }

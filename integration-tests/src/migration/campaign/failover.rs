@@ -50,7 +50,7 @@ impl Load {
         let topics = site.create_topics(topics, home, PARTITIONS);
         let groups = topics.iter().map(|topic| topic.group.to_string()).collect();
         let service = Service::Consume(Members { groups, ..Members::default() });
-        let mut audit = Audit::new(&topics);
+        let mut audit = Audit::new(site, &topics);
         let members = vec![site.service("member", &service, |name| audit.follow(site, name))];
         await_assignment(site, &members);
         Self { topics, audit, members, producers: Vec::new() }

@@ -110,6 +110,15 @@ impl Timeline {
             || self.any(between, |effect| *effect == Effect::MemberCrash)
     }
 
+    /// Returns `true` if a partition of `cluster` may have changed its leader during `span`. Every fault of a
+    /// broker makes that cluster's members stale.
+    pub(super) fn may_change_leaders(&self, cluster: &str, span: Span) -> bool {
+        self.any(
+            span,
+            |effect| matches!(effect, Effect::StaleMember { cluster: Some(hit) } if hit == cluster),
+        )
+    }
+
     pub(super) fn permits_failed_send(&self, sent: Span) -> bool {
         self.any(sent, |effect| *effect == Effect::SendsBlocked)
     }
