@@ -229,13 +229,13 @@ async fn migrate_java(runs: usize, rate: u64) -> Outcome {
     ];
     // The Kafka 2.2 source is the slowest case: it has two replicas and no fence, so no strict mode either.
     for (kafka, a, b, switches) in
-        [("4.1", shared.a(), shared.b(), &switches[..]), ("2.2", &old_a?, old_b, &switches[..2])]
+        [("current", shared.a(), shared.b(), &switches[..]), ("2.2", &old_a?, old_b, &switches[..2])]
     {
         let deployment =
             Deployment::with_format(Format::Properties, shared.zookeeper(), &[("a", a), ("b", b)]).await;
         for (name, switch) in (0..runs).flat_map(|_| switches) {
             let result = java_pause(&deployment, switch.clone(), rate.try_into()?).await;
-            println!("Kafka {kafka}  {name:13}  {result}");
+            println!("Kafka {kafka:7}  {name:13}  {result}");
             if result.lost > 0 && matches!(switch, Switch::Migration(_)) {
                 return Err("a migration lost messages".into());
             }
