@@ -128,7 +128,7 @@ pub use crate::{
 
 /// Compiles the Rust examples of the manual.
 #[cfg(all(doctest, feature = "testing"))]
-#[doc = include_str!("../../README.md")]
+#[cfg_attr(feature = "signal", doc = include_str!("../../README.md"))]
 #[doc = include_str!("../../docs/consuming.md")]
 #[doc = include_str!("../../docs/first-service.md")]
 #[doc = include_str!("../../docs/getting-started.md")]
