@@ -366,9 +366,9 @@ mod tests {
         std::fs::create_dir(&partition).unwrap();
         let batches = [batch_of_two(0, 7, 0), batch_of_two(2, 7, 0), batch_of_two(4, 7, 1)];
         std::fs::write(partition.join("0.log"), batches.concat()).unwrap();
-        let fault = with_fault(Effect::StaleMember { cluster: Some("a".into()) }, seconds(99, 105));
-        for (timeline, offset, is_permitted) in
-            [(&fault, 4, true), (&fault, 2, false), (&Timeline::default(), 4, false)]
+        let fault = with_fault(Effect::LeaderChange { cluster: "a".into() }, seconds(99, 105));
+        let cut_off = with_fault(Effect::StaleMember { cluster: Some("a".into()) }, seconds(99, 105));
+        for (timeline, offset, is_permitted) in [(&fault, 4, true), (&fault, 2, false), (&cut_off, 4, false)]
         {
             let log = CopiesOnlyInNewEpochs::in_directories("a", vec![directory.path().into()], "t");
             let calls = [(101, "a", 0, 0), (102, "a", 1, 1), (103, "a", offset, 1)];

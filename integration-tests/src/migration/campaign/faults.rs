@@ -36,17 +36,12 @@ impl Site {
         let is_of_kafka = ServerFault::OF_KAFKA.contains(&fault);
         let place = if is_of_kafka { format!("cluster {}, ", CLUSTERS[cluster]) } else { String::new() };
         self.log(&format!("fault: {fault} ({place}server {})", victim % 3 + 1));
+        let stale_member = Effect::StaleMember { cluster: Some(CLUSTERS[cluster].to_owned()) };
+        let leader_change = Effect::LeaderChange { cluster: CLUSTERS[cluster].to_owned() };
         let effects = match fault {
             // The other two brokers take over well within the delivery timeout, so no send may fail.
-            ServerFault::KillBroker | ServerFault::StopBroker => {
-                vec![Effect::StaleMember { cluster: Some(CLUSTERS[cluster].to_owned()) }]
-            }
-            _ if is_of_kafka => {
-                vec![
-                    Effect::StaleMember { cluster: Some(CLUSTERS[cluster].to_owned()) },
-                    Effect::SendsBlocked,
-                ]
-            }
+            ServerFault::KillBroker | ServerFault::StopBroker => vec![stale_member, leader_change],
+            _ if is_of_kafka => vec![stale_member, leader_change, Effect::SendsBlocked],
             // A paused leader stops the whole ensemble.
             ServerFault::KillQuorum | ServerFault::PauseZooKeeper => {
                 vec![Effect::SessionLoss { process: None }, Effect::SendsBlocked]

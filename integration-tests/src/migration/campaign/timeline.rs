@@ -20,6 +20,8 @@ pub(super) enum Effect {
     StaleMember { cluster: Option<String> },
     /// A process may have lost its registry session. `None` stands for all processes.
     SessionLoss { process: Option<String> },
+    /// A broker has a fault, so the partitions of its cluster may change their leaders.
+    LeaderChange { cluster: String },
     /// Sends may time out.
     SendsBlocked,
     /// A send of this producer timed out, after which librdkafka renumbers the records that it still has.
@@ -110,13 +112,9 @@ impl Timeline {
             || self.any(between, |effect| *effect == Effect::MemberCrash)
     }
 
-    /// Returns `true` if a partition of `cluster` may have changed its leader during `span`. Every fault of a
-    /// broker makes that cluster's members stale.
+    /// Returns `true` if a partition of `cluster` may have changed its leader during `span`.
     pub(super) fn may_change_leaders(&self, cluster: &str, span: Span) -> bool {
-        self.any(
-            span,
-            |effect| matches!(effect, Effect::StaleMember { cluster: Some(hit) } if hit == cluster),
-        )
+        self.any(span, |effect| matches!(effect, Effect::LeaderChange { cluster: hit } if hit == cluster))
     }
 
     pub(super) fn permits_failed_send(&self, sent: Span) -> bool {

@@ -116,11 +116,12 @@ impl Ledger {
         }
         first_calls.assert_holds();
 
-        let copies = Guarantees::of_group("the SDK member", &[Check::NoCopies]);
-        for record in &events.sdk_calls {
-            copies.handling(record).done();
+        // `Check::NoCopies` needs every call's position, or it takes a late copy for a redelivery.
+        let mut positions = BTreeMap::new();
+        for call in &events.sdk_calls {
+            let first = *positions.entry(call.number).or_insert(&call.at);
+            assert_eq!(*first, call.at, "message {} was stored twice", call.number);
         }
-        copies.assert_holds();
 
         // A handler may have received a record that was later erased with its master's log.
         for number in &events.not_sent {
