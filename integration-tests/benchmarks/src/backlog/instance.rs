@@ -35,6 +35,8 @@ pub(super) enum Side {
     /// An rdkafka consumer that passes each partition to one of the worker threads. It has the SDK's memory,
     /// and pauses its fetches for 10 ms instead of 1 s when its queue is full.
     Rdkafka,
+    /// The same, with `max.partition.fetch.bytes` chosen for this backlog.
+    RdkafkaTuned,
 }
 
 impl Side {
@@ -42,6 +44,7 @@ impl Side {
         match self {
             Self::Ours => "ours",
             Self::Rdkafka => "rdkafka",
+            Self::RdkafkaTuned => "rdkafka-tuned",
         }
     }
 }
@@ -55,6 +58,8 @@ pub(super) struct BacklogJob {
     /// The number of partitions that have a backlog.
     pub(super) partitions: i32,
     pub(super) messages_each: u64,
+    /// The size of the backlog on the broker, which is compressed.
+    pub(super) stored_bytes: u64,
     pub(super) handler_time: Duration,
 }
 
@@ -68,7 +73,7 @@ pub(crate) fn serve(job: &str) -> Result<(), Failure> {
     thread::spawn(move || {
         let Err(failure) = match job.side {
             Side::Ours => ours(&job, shared),
-            Side::Rdkafka => rdkafka(&job, &shared),
+            Side::Rdkafka | Side::RdkafkaTuned => rdkafka(&job, &shared),
         };
         eprintln!("bench: the consumer failed: {failure}");
         process::exit(1);
@@ -103,7 +108,15 @@ fn rdkafka(job: &BacklogJob, handler: &Handler) -> Result<Infallible, Failure> {
     config.set("bootstrap.servers", &job.bootstrap).set("group.id", &job.group);
     settings::set_all(config.set("auto.offset.reset", "earliest"), &[settings::BACK_OFF]);
     let worker_queues_kib = if job.handler_time.is_zero() { 0 } else { WORKERS * WORKER_QUEUE };
-    config.set("queued.max.messages.kbytes", (MEMORY_KIB - worker_queues_kib).to_string());
+    let queue_kib = MEMORY_KIB - worker_queues_kib;
+    config.set("queued.max.messages.kbytes", queue_kib.to_string());
+    if matches!(job.side, Side::RdkafkaTuned) {
+        // One fetch of all partitions fills half of the queue, so that the next one fits beside it.
+        let partitions = u64::try_from(job.partitions)?;
+        let messages_of_each = u64::try_from(queue_kib)? / 2 / partitions;
+        let stored_size = job.stored_bytes / (partitions * job.messages_each);
+        config.set("max.partition.fetch.bytes", (messages_of_each * stored_size).max(1).to_string());
+    }
     let consumer: BaseConsumer = config.create()?;
     consumer.subscribe(&[TOPIC])?;
     thread::scope(|scope| {

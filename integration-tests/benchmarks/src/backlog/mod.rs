@@ -54,7 +54,7 @@ pub(crate) struct BacklogArgs {
     #[arg(long, default_value_t = 1, value_parser = value_parser!(u32).range(1..=100))]
     runs: u32,
     /// The consumers to measure.
-    #[arg(long, value_delimiter = ',', default_value = "ours,rdkafka")]
+    #[arg(long, value_delimiter = ',', default_value = "ours,rdkafka,rdkafka-tuned")]
     sides: Vec<Side>,
     /// Another build of this program, whose SDK is measured as the side `earlier`.
     #[arg(long, value_name = "PROGRAM")]
@@ -97,6 +97,7 @@ pub(crate) fn run(arguments: &BacklogArgs) -> Result<(), Failure> {
                 group: format!("{TOPIC}-{number}-{turn}"),
                 partitions,
                 messages_each,
+                stored_bytes,
                 handler_time: shape.handler_time,
             };
             registry.add_group(&job.group, TOPIC)?;
