@@ -106,8 +106,13 @@ fn a_plan_examines_a_thousand_topics() {
         block_on(zms.send(topic, Message::new("paid"))).unwrap();
     }
     block_on(zms.close(TIMEOUT)).unwrap();
-    for group in topics.iter().step_by(10) {
-        fixture.done(&format!("group reset-offsets {group} --to latest"));
+    // A group on which the SDK has never run counts as plain, and a rebalance leaves its topic in place.
+    let consumers: Vec<_> = topics.iter().step_by(10).map(|it| format!("consume {it} --max 1")).collect();
+    for commands in consumers.chunks(10) {
+        let running: Vec<_> = commands.iter().map(|command| fixture.background(command)).collect();
+        for consumer in running {
+            consumer.wait().expect(0);
+        }
     }
 
     let plan = |label: &str| {
