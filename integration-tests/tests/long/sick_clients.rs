@@ -17,7 +17,7 @@ use zms_integration_tests::{
     migration::{Sickness, migrate_fleet},
     proxy::Proxy,
     services::{KafkaCluster, Shared},
-    wait::{await_that, block_on},
+    wait::{TIMEOUT, await_that, block_on},
 };
 
 fn proxied() -> KafkaCluster {
@@ -225,7 +225,9 @@ fn a_standby_behind_the_acl_fence_passes_the_trial() {
     let _producer = producer(&deployment);
     deployment.migrate("--fence acl").expect(0);
     deployment.done("topic set $T --standby a");
-    await_state(&Server::start(&deployment.operator), "protected", "");
+    // The cool-down after the migration alone lasts as long as the usual wait.
+    let server = Server::start(&deployment.operator);
+    server.await_json_within("/api/topics", 2 * TIMEOUT, |page| page["rows"][0]["failover"] == "protected");
 }
 
 #[test]
