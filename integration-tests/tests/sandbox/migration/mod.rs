@@ -9,7 +9,6 @@ mod fixture;
 mod handlers;
 mod partitioner;
 mod producers;
-mod rebalances;
 mod standalone;
 mod stored_offsets;
 mod traffic;

@@ -7,6 +7,7 @@ mod group_settings;
 mod handlers;
 mod modes;
 mod offsets;
+mod rebalances;
 mod retry_topic;
 mod standstill;
 #[cfg(target_os = "linux")]
