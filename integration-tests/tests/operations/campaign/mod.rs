@@ -118,6 +118,7 @@ impl<'a> Campaign<'a> {
     }
 
     fn open(&mut self) {
+        self.endanger_unread_messages(1);
         // The stream without readers can always be protected.
         self.try_standby(1);
         let row = usize::try_from(self.site.seed).unwrap() % Self::OPENINGS.len();
@@ -129,6 +130,17 @@ impl<'a> Campaign<'a> {
         let restore =
             if self.site.seed.is_multiple_of(2) { Self::restore_export } else { Self::restore_volume };
         restore(self, 1);
+        self.check();
+    }
+
+    /// Runs two commands that must not delete a stream's unread messages: a shorter retention, and another
+    /// team's deletion of its topic of the same name. Random steps take long to reach either.
+    fn endanger_unread_messages(&self, index: usize) {
+        let Stream { name, cluster, .. } = &self.streams[index];
+        if self.site.attempt(&format!("topic alter {name} --config retention.ms=1h")).code == 0 {
+            self.restore_retention(name);
+        }
+        Bystander::create(self.site, name, 1 - cluster, 2, false).delete(self.site);
         self.check();
     }
 
@@ -375,9 +387,14 @@ impl<'a> Campaign<'a> {
             if line.contains("--accept-loss") && plan.is_empty() {
                 self.accept_losses(index, &ended.json()["losses"]);
             }
-            self.check();
-            site.attempt(&format!("topic alter {name} --unset-config retention.ms"));
+            self.restore_retention(&name);
         }
+    }
+
+    /// Checks what a shorter retention would delete before it is undone.
+    fn restore_retention(&self, topic: &str) {
+        self.check();
+        self.site.attempt(&format!("topic alter {topic} --unset-config retention.ms"));
     }
 
     /// The limits make one of the clusters the fuller one.
