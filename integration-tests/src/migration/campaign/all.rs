@@ -37,6 +37,8 @@ const LONG: Duration = Duration::from_secs(30 * 60);
 const WITH_LONG_OUTAGES: Duration = Duration::from_secs(5 * 60);
 /// The members have committed by then.
 const FIRST_OUTAGE_AFTER: Duration = Duration::from_secs(7);
+/// How long the first outage waits for planned migrations. A seed may kill and abort the first ones.
+const FIRST_CUTOVERS_LIMIT: Duration = Duration::from_secs(60);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(300);
 /// Unused producer clients close after 60 s.
@@ -265,6 +267,7 @@ impl Campaign<'_> {
         let _alone = self.turn.write();
         let proxies = self.site.broker_proxies(step.cluster);
         thread::sleep(FIRST_OUTAGE_AFTER);
+        self.await_first_cutovers();
         let mut promise = None;
         self.site.with_effects(
             vec![Effect::StaleMember { cluster: Some(CLUSTERS[step.cluster].to_owned()) }],
@@ -281,16 +284,25 @@ impl Campaign<'_> {
                 promise.check(self.site, self.audit);
             }
             until(PATIENCE, || {
-                let has_failed_over = self
-                    .site
-                    .timeline
-                    .lock()
-                    .changes
-                    .iter()
-                    .any(|it| it.mode == Mode::Forced && it.cutover != OPEN);
+                let has_failed_over = self.has_cut_over(&Mode::Forced);
                 ensure(has_failed_over || self.clock.is_over(), || "no topic has failed over".to_owned())
             });
         });
+    }
+
+    /// Waits for an ordered and a strict cutover. The first outage and its recovery take the rest of a short
+    /// campaign, which would otherwise never pause a producer.
+    fn await_first_cutovers(self) {
+        let waited = try_until(FIRST_CUTOVERS_LIMIT, || {
+            [Mode::Ordered, Mode::Strict].into_iter().try_for_each(|mode| {
+                ensure(self.has_cut_over(&mode), || format!("no {mode} migration has cut over"))
+            })
+        });
+        waited.unwrap_or_else(|reason| self.site.log(&reason));
+    }
+
+    fn has_cut_over(self, mode: &Mode) -> bool {
+        self.site.timeline.lock().changes.iter().any(|it| it.mode == *mode && it.cutover != OPEN)
     }
 
     fn fail_servers(self, mut schedule: Schedule<ServerFault>) {
