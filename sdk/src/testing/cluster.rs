@@ -39,6 +39,8 @@ pub const FAST_CONSUMER_PROTOCOL_PROPERTIES: [(&str, &str); 5] = [
 /// - Clients cannot create, grow, delete or compact topics, or read their configuration.
 /// - A broker that is down remains the leader of its partitions.
 /// - It rejects a commit during an eager rebalance, which a real broker accepts.
+/// - With `group.protocol=consumer`, it can give a partition to a new member before the owner has released
+///   it, for example after a late heartbeat. A test on a busy machine may then see duplicates.
 /// - The timestamp in an acknowledgement is always 1234.
 /// - An offset lookup by timestamp always returns the end of the log.
 /// - It has no TLS and no authentication.
