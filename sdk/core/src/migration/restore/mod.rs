@@ -2,7 +2,7 @@
 //!
 //! A client that finds the registry older than its own route [keeps that route](may_follow) unless the two
 //! agree, and publishes a [`KeptRoute`]. A repair [locates](locate) each topic from those routes and from the
-//! brokers, and [rebuilds](rebuild) its migration record. The record then has the time of the repair, which
+//! brokers, and [rebuilds](rebuild()) its migration record. The record then has the time of the repair, which
 //! tells every client to follow the registry again.
 
 mod client;
