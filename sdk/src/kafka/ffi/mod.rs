@@ -6,7 +6,7 @@
 //!
 //! # Workarounds
 //!
-//! These hold for librdkafka 2.16 and rdkafka 0.39. Paths and tests are relative to `kafka` and
+//! These hold for librdkafka 2.16 and rdkafka 0.40. Paths and tests are relative to `kafka` and
 //! `kafka::tests`. To try an upgrade, remove a workaround and run its test. `ffi/version.rs` names the tested
 //! release. Where an upstream report is known, the workaround's own module links it.
 //!
