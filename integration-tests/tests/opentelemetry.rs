@@ -25,7 +25,7 @@ async fn spans(exporter: &InMemorySpanExporter, trace: TraceId, count: usize) ->
 
 fn attribute(span: &SpanData, name: &str) -> String {
     let found = span.attributes.iter().find(|attribute| attribute.key.as_str() == name);
-    found.map(|attribute| attribute.value.to_string()).unwrap_or_default()
+    found.map_or_default(|attribute| attribute.value.to_string())
 }
 
 #[tokio::test(flavor = "multi_thread")]

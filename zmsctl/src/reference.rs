@@ -118,7 +118,7 @@ fn argument(arg: &Arg) -> String {
         Some(long) => format!("--{long}"),
         None => value,
     };
-    let help = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let help = arg.get_long_help().or(arg.get_help()).map_or_default(ToString::to_string);
     let mut text = format!("- `{name}`: {}", sentence(&help));
     if let [default, ..] = arg.get_default_values() {
         write!(text, " The default is `{}`.", default.display()).unwrap();

@@ -26,7 +26,7 @@ pub(crate) fn since(unix_ms: u64) -> String {
 
 /// Parses a duration argument, which must be positive and at most a week.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    const MAX: Duration = Duration::from_secs(7 * 24 * 3600);
+    const MAX: Duration = Duration::from_hours(7 * 24);
     match zms_core::metadata::input::duration(text) {
         None => Err("expected a number with a unit, such as 500ms, 30s, 5m or 1h".to_owned()),
         Some(duration) if duration.is_zero() => Err("expected a duration above 0".to_owned()),

@@ -191,7 +191,7 @@ pub(crate) fn list(workloads: &[Workload]) -> String {
             _ = writeln!(text, "  by itself: {} {}", standard.name, standard.goal);
         }
         for incumbent in work.incumbents {
-            let cpu = incumbent.cpu_goal.map(|goal| format!(", CPU {goal}")).unwrap_or_default();
+            let cpu = incumbent.cpu_goal.map_or_default(|goal| format!(", CPU {goal}"));
             _ = writeln!(text, "  {} {}{cpu}: {}", incumbent.name, incumbent.goal, incumbent.what);
         }
     }

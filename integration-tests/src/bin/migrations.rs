@@ -246,7 +246,7 @@ async fn migrate_java(runs: usize, rate: u64) -> Outcome {
 
 fn median_and_range(mut times: Vec<Duration>) -> String {
     times.sort_unstable();
-    let at = |place: usize| times.get(place).map(Duration::as_millis).unwrap_or_default();
+    let at = |place: usize| times.get(place).map_or_default(Duration::as_millis);
     format!("median {} ms, range {} to {} ms", at(times.len() / 2), at(0), at(times.len().saturating_sub(1)))
 }
 
@@ -316,7 +316,7 @@ async fn chaos(kinds: &[ChaosKind], seeds: Range<u64>, at_once: usize) -> Outcom
         };
         if let Err(violation) = verdict {
             failed += 1;
-            let name = kind.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
+            let name = kind.to_possible_value().map_or_default(|value| value.get_name().to_owned());
             println!("FAILED: {violation}\nrepeat with: ./dev chaos {name} --runs 1 --seed {seed}");
         }
     }

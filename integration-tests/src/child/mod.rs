@@ -192,6 +192,6 @@ mod tests {
     #[test]
     fn input_larger_than_a_pipe_is_fed_while_the_output_is_read() {
         let input = "line\n".repeat(200_000);
-        assert!(feed(&mut Command::new("cat"), &input).expect(0).stdout == input);
+        assert!(feed(&mut Command::new("cat"), &input).expect(0).stdout == input, "the output differs");
     }
 }

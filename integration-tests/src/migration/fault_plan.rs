@@ -116,7 +116,7 @@ impl fmt::Display for FaultPlan {
                 Fault::Disconnect(target) => ("disconnect", Some(target)),
                 Fault::RestartRegistry => ("restart the registry", None),
             };
-            let target = target.map(|target| format!(" the {target:?}").to_lowercase()).unwrap_or_default();
+            let target = target.map_or_default(|target| format!(" the {target:?}").to_lowercase());
             write!(f, "; {fault}{target} {after:?} into {phase} for {duration:?}")?;
         }
         Ok(())

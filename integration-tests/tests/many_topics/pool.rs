@@ -126,7 +126,7 @@ fn a_plan_examines_a_thousand_topics() {
         is_deleted
     };
     let predicted = plan("before the moves");
-    fixture.background("pool rebalance main").wait_within(Duration::from_secs(1200)).expect(0);
+    fixture.background("pool rebalance main").wait_within(Duration::from_mins(20)).expect(0);
     let mut found = plan("after the moves");
     // The run makes a plan of its own, which differs by a few moves once the brokers have internal topics.
     found.retain(|topic, _| predicted.contains_key(topic));

@@ -21,7 +21,7 @@ use crate::{
     site::{CLUSTERS, Site},
 };
 
-const OLD: Duration = Duration::from_secs(3 * 3600);
+const OLD: Duration = Duration::from_hours(3);
 const POLL: Duration = Duration::from_millis(100);
 
 /// How a topic is read.

@@ -238,7 +238,7 @@ fn a_timer_delivers_at_the_requested_time() {
         let due = SystemTime::now() + Duration::from_secs(4);
         assert_eq!(send(1, due).await.unwrap().offset, None);
         send(0, SystemTime::UNIX_EPOCH).await.unwrap();
-        let too_late = send(2, due + Duration::from_secs(30 * 86_400)).await;
+        let too_late = send(2, due + Duration::from_hours(30 * 24)).await;
         assert!(
             matches!(too_late, Err(SendError::NotSent { kind: FailureKind::Rejected, .. })),
             "{too_late:?}"

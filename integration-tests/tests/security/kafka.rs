@@ -189,7 +189,7 @@ async fn credentials_rotate_at_runtime_and_are_never_shown() {
 /// Returns the names and data of a node and all its descendants.
 async fn nodes(registry: &dyn Registry, path: &str) -> String {
     let node = registry.read(path).await.unwrap();
-    let mut text = node.map(|node| String::from_utf8_lossy(&node.data).into_owned()).unwrap_or_default();
+    let mut text = node.map_or_default(|node| String::from_utf8_lossy(&node.data).into_owned());
     for child in registry.children(path).await.unwrap().unwrap_or_default() {
         text += &child;
         text += &Box::pin(nodes(registry, &format!("{path}/{child}"))).await;

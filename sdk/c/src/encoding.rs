@@ -70,7 +70,7 @@ pub(crate) fn texts(mut buffer: &[u8]) -> Vec<String> {
 
 /// Decodes alternating names and values.
 pub(crate) fn settings(buffer: &[u8]) -> Settings {
-    texts(buffer).chunks_exact(2).map(|pair| (pair[0].clone(), pair[1].clone())).collect()
+    texts(buffer).as_chunks().0.iter().map(|[name, value]| (name.clone(), value.clone())).collect()
 }
 
 /// Decodes a topic and a message. A number that is not set is `i64::MIN`.

@@ -87,7 +87,7 @@ impl Receipt {
     }
 
     fn __repr__(&self) -> String {
-        let offset = self.0.offset.map(|offset| format!("@{offset}")).unwrap_or_default();
+        let offset = self.0.offset.map_or_default(|offset| format!("@{offset}"));
         format!("<Receipt {}/{}/{}{offset}>", self.0.cluster, self.0.topic, self.0.partition)
     }
 }

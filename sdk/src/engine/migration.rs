@@ -299,7 +299,7 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
 /// Returns the commits with which a [`BrokerAction::CommitAsMember`] starts a group. A partition with a
 /// negative offset gets none.
 pub(crate) fn start_commits(offsets: &[i64], tag: Option<&StartTag>) -> Vec<CommittedOffset> {
-    let metadata = tag.map(StartTag::to_metadata).unwrap_or_default();
+    let metadata = tag.map_or_default(StartTag::to_metadata);
     let commit =
         |(partition, &offset): (i32, &i64)| CommittedOffset { partition, offset, metadata: metadata.clone() };
     (0..).zip(offsets).map(commit).filter(|commit| commit.offset >= 0).collect()

@@ -89,7 +89,7 @@ impl Entry {
     }
 
     fn headers<'a>(&self, table: Option<&'a HeaderTable>) -> Headers<'a> {
-        table.map(|table| table.part(self.headers.clone())).unwrap_or_default()
+        table.map_or_default(|table| table.part(self.headers.clone()))
     }
 }
 

@@ -154,7 +154,7 @@ pub(super) async fn keep(
     mut presence: watch::Receiver<Option<Presence>>,
 ) -> Infallible {
     if presence.wait_for(Option::is_some).await.is_err() {
-        return std::future::pending().await;
+        match std::future::pending::<Infallible>().await {}
     }
     let path = format!("{PARENT}/{subject}@{:016x}", fastrand::u64(..));
     let node = OwnNode { registry: Arc::clone(registry), path };

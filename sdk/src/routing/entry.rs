@@ -172,7 +172,7 @@ impl Entry {
     /// Publishes the route that the client now uses.
     pub(super) fn set_route(&self, Resolution { route, nodes, .. }: &Resolution) {
         let group = group_entry(nodes);
-        let topics = group.as_ref().map(GroupMeta::topic_names).unwrap_or_default();
+        let topics = group.as_ref().map_or_default(GroupMeta::topic_names);
         let links =
             group.map(|it| LinkedTopics { retries: it.retry_topic, dead_letters: it.dead_letter_topic });
         let has_standby = matches!(route, Route::Topic(route) if has_standby(&route.topic, nodes));

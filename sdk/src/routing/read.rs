@@ -346,7 +346,7 @@ impl RouteReader<'_> {
             return Err(ReadAbort::Refused(Rejection { fault, changed: None }));
         };
         let router = self.context.router;
-        let changed = self.nodes[path.as_str()].as_ref().map(|node| node.changed).unwrap_or_default();
+        let changed = self.nodes[path.as_str()].as_ref().map_or_default(|node| node.changed);
         let ClusterDescription { mut spec, dropped } =
             resolve_cluster(cluster, &meta.value, changed, &router.config.broker_kinds)
                 .map_err(|fault| cluster_fault(&path, changed, fault))?;

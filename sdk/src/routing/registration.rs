@@ -62,7 +62,7 @@ impl Registration {
     pub(super) fn of(target: &RouteTarget, config: &RoutingConfig) -> Self {
         let address = config.addresses.first().map_or("127.0.0.1", String::as_str);
         let started_at = StartedAt::from_unix_ms(i64::try_from(now_ms()).unwrap_or_default());
-        let suffix = config.language.as_ref().map(|language| format!("+{language}")).unwrap_or_default();
+        let suffix = config.language.as_ref().map_or_default(|language| format!("+{language}"));
         let version = &format!("{}{suffix}", env!("CARGO_PKG_VERSION"));
         let name = RegistrationName::new(address, &config.instance, version, started_at, fastrand::u64(..));
         let path = format!("{}/{name}", target.path());

@@ -104,7 +104,7 @@ impl Router {
         read: &ReadResult,
         connection: u64,
     ) -> Result<Option<Provenance>, RegistryError> {
-        let saved = self.saved(target).await.map(Adoption::of).unwrap_or_default();
+        let saved = self.saved(target).await.map_or_default(Adoption::of);
         let provenance = self.provenance(target, &saved, read, connection).await?;
         let has_gone_back = match Comparison::new(self, &saved, read, &provenance) {
             Some(comparison) => comparison.has_gone_back().await?,

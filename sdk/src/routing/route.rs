@@ -45,7 +45,7 @@ impl Route {
             Self::Topic(route) => &route.moving,
             Self::Group(route) => &route.moving,
         };
-        moving.as_ref().map(|it| Cow::Borrowed(&it.record.value)).unwrap_or_default()
+        moving.as_ref().map_or_default(|it| Cow::Borrowed(&it.record.value))
     }
 
     /// Returns the topic and phase of the running migration, if any.

@@ -4,5 +4,5 @@ use std::time::Duration;
 
 /// Caps a timeout at one year, so that adding it to an instant cannot overflow.
 pub(crate) fn bounded(limit: Duration) -> Duration {
-    limit.min(Duration::from_secs(365 * 24 * 60 * 60))
+    limit.min(Duration::from_hours(365 * 24))
 }

@@ -137,7 +137,7 @@ async fn add_to_row<'a>(
 
 async fn read(context: &Context, topic: &TopicName) -> (Option<FenceKind>, Vec<String>) {
     let record = record(context, topic).await;
-    record.map(|record| (record.source_fence(), record.delayed_by(&record.id))).unwrap_or_default()
+    record.map_or_default(|record| (record.source_fence(), record.delayed_by(&record.id)))
 }
 
 /// Names the offsets that reached the source after the cutover, so that `topic tail` can show their records.

@@ -9,7 +9,7 @@ use crate::{command_line, ops::migration::checklist::limits, output::view::View,
 
 pub(crate) fn add<'a>(mut view: View, plans: impl IntoIterator<Item = &'a Plan>) -> View {
     let checks: Vec<_> = plans.into_iter().flat_map(|plan| plan.checklist().0).collect();
-    let limits = limits(&checks).map(|line| line + "\n").unwrap_or_default();
+    let limits = limits(&checks).map_or_default(|line| line + "\n");
     let blocks: Vec<_> = checks.into_iter().filter(|check| check.status == CheckStatus::Block).collect();
     if let View::Report { text, .. } = &mut view {
         let _ = writeln!(text, "\n{limits}{}", describe(&blocks, &command_line::without_plan()));

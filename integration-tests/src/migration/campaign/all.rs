@@ -32,9 +32,9 @@ const CONSUMER_PROTOCOL: [(&str, &str); 2] =
 const HANDLER_TIME: Duration = Duration::from_millis(2);
 const CONTROLLER_FLAGS: &[&str] = &["--cool-down", "0s", "--failback-after", "90s", "--every", "30s"];
 /// From this length on, a campaign has had time for every kind of fault, and for memory to settle.
-const LONG: Duration = Duration::from_secs(30 * 60);
+const LONG: Duration = Duration::from_mins(30);
 /// From this length on, the long outages follow the first one, so that no seed leaves them out.
-const WITH_LONG_OUTAGES: Duration = Duration::from_secs(5 * 60);
+const WITH_LONG_OUTAGES: Duration = Duration::from_mins(5);
 /// The members have committed by then.
 const FIRST_OUTAGE_AFTER: Duration = Duration::from_secs(7);
 /// How long the first outage waits for planned migrations. A seed may kill and abort the first ones.

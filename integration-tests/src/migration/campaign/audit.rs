@@ -299,7 +299,7 @@ impl TopicAudit {
         {
             return;
         }
-        let from = record.from.as_ref().map(ToString::to_string).unwrap_or_default();
+        let from = record.from.as_ref().map_or_default(ToString::to_string);
         site.log(&format!(
             "{topic}: migration {} from {from}, {}, is in {}",
             record.id, record.mode, record.phase

@@ -11,7 +11,7 @@ use crate::guarantees::{
 use crate::multiprocess::journal::{Entry, Span};
 
 /// How long the times of a send are kept. A message that is handled later is judged like an unacknowledged one.
-const SEND_HISTORY: Duration = Duration::from_secs(900);
+const SEND_HISTORY: Duration = Duration::from_mins(15);
 /// One in this many messages is tested for the exemptions that would apply to it.
 const COVERAGE_SAMPLE: u64 = 101;
 /// How many positions are kept for each stream. A new leader stores only the records of the requests in flight

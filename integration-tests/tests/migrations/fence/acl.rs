@@ -192,7 +192,7 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
     log.await_containing("checking whether the topic has migrated");
     proxy.restore().unwrap();
     producer.wait().expect(0);
-    assert!(read_payloads(Shared::get().b(), &fixture.topic, COUNT) == sent);
+    assert!(read_payloads(Shared::get().b(), &fixture.topic, COUNT) == sent, "the copy differs");
 }
 
 #[test]

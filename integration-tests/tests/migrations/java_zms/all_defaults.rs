@@ -65,7 +65,7 @@ impl RustService {
         let producer = zms.producer(name).await.unwrap();
         let sending = tokio::spawn(async move {
             let mut clock = tokio::time::interval(Duration::from_secs(1) / RATE);
-            for index in 0.. {
+            for index in 0..u64::MAX {
                 clock.tick().await;
                 let message = Message::new(stamp("rust", index / 64)).key(format!("key-{}", index % 64));
                 producer.send_with(message, record.clone()).await;

@@ -221,9 +221,9 @@ mod tests {
 
     #[test]
     fn a_slow_rate_is_exact_over_a_long_time() {
-        let mut bucket = Bucket::new(Rate::per(number(7), Duration::from_secs(86_400)), Duration::ZERO);
+        let mut bucket = Bucket::new(Rate::per(number(7), Duration::from_hours(24)), Duration::ZERO);
         let days = 400_u32;
-        let end = Duration::from_secs(86_400) * days;
+        let end = Duration::from_hours(24) * days;
         let (mut now, mut taken) = (Duration::ZERO, 0);
         while now <= end {
             match bucket.take(now) {
@@ -239,14 +239,14 @@ mod tests {
         let mut bucket = Bucket::new(Rate::per(number(1), Duration::from_secs(3600)), Duration::ZERO);
         assert_eq!(bucket.take(Duration::ZERO), Ok(()));
         assert_eq!(bucket.take(Duration::ZERO), Err(Duration::from_secs(3600)));
-        bucket.set_rate(Duration::from_secs(1800), Rate::per_second(number(1)));
+        bucket.set_rate(Duration::from_mins(30), Rate::per_second(number(1)));
         assert_eq!(
-            bucket.take(Duration::from_secs(1800)),
+            bucket.take(Duration::from_mins(30)),
             Err(Duration::from_millis(500)),
             "half was saved up"
         );
-        bucket.set_rate(Duration::from_secs(1800), Rate::per_second(number(1000)));
-        assert_eq!(bucket.take(Duration::from_secs(1800)), Err(Duration::from_micros(500)));
+        bucket.set_rate(Duration::from_mins(30), Rate::per_second(number(1000)));
+        assert_eq!(bucket.take(Duration::from_mins(30)), Err(Duration::from_micros(500)));
     }
 
     #[test]

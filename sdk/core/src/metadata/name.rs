@@ -121,17 +121,26 @@ macro_rules! name {
 
 name!(
     /// The name of a cluster in the registry.
-    ClusterName, "cluster", MAX_NAME_LENGTH, |c| c != '/' && !c.is_control() && !c.is_whitespace(),
+    ClusterName,
+    "cluster",
+    MAX_NAME_LENGTH,
+    |c| c != '/' && !c.is_control() && !c.is_whitespace(),
     "no '/', white space or control characters"
 );
 name!(
     /// A topic's name, the same in the registry and on every cluster.
-    TopicName, "topic", MAX_TOPIC_LENGTH, |c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'),
+    TopicName,
+    "topic",
+    MAX_TOPIC_LENGTH,
+    |c| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-'),
     "ASCII letters, digits, '.', '_' and '-' are"
 );
 name!(
     /// A consumer group's name, the same in the registry and on every cluster.
-    GroupName, "group", MAX_GROUP_LENGTH, |c| c != '/' && !c.is_control(),
+    GroupName,
+    "group",
+    MAX_GROUP_LENGTH,
+    |c| c != '/' && !c.is_control(),
     "no '/', no control characters and no leading space"
 );
 

@@ -24,7 +24,7 @@ const TYPE: Key = Key { properties: "type", json: &["type"] };
 /// # Errors
 /// [`MetaError`] if the data is malformed.
 pub fn unknown_fields(path: &str, data: &[u8]) -> Result<String, MetaError> {
-    Ok(Document::parse(path, data)?.map(|document| text(&unknown_part(&document))).unwrap_or_default())
+    Ok(Document::parse(path, data)?.map_or_default(|document| text(&unknown_part(&document))))
 }
 
 /// Returns the entry with `fields` in place of its unknown fields. The data is unchanged if they are the same.

@@ -88,7 +88,7 @@ impl ConsumerBarriers {
         self.is_fenced = record.is_some_and(|record| {
             record.mode.is_grow() && record.phase == Phase::Fence && record.from.as_ref() == Some(cluster)
         }) && !without(Safeguard::FencedMembers);
-        self.pending = record.map(|record| record.barriers_on(cluster)).unwrap_or_default();
+        self.pending = record.map_or_default(|record| record.barriers_on(cluster));
         self.pending.retain(|barrier| !self.passed.contains(&barrier.id));
     }
 
@@ -115,8 +115,8 @@ impl ConsumerBarriers {
             return Some(0);
         }
         match self.pending.first()?.offsets.get(partition) {
-            Some(offset) => Some(*offset).filter(|_| !without(Safeguard::BarrierInOldPartitions)),
-            None => Some(0).filter(|_| !without(Safeguard::BarrierInNewPartitions)),
+            Some(offset) => (!without(Safeguard::BarrierInOldPartitions)).then_some(*offset),
+            None => (!without(Safeguard::BarrierInNewPartitions)).then_some(0),
         }
     }
 }

@@ -105,8 +105,8 @@ fn many_small_topics_are_spread_with_the_few_busy_ones() {
     let units = (0..300).map(|at| unit(0, 2, if at < 20 { 10 * at } else { 0 })).collect();
     let pool = Pool { clusters: vec![cluster(1000, Some(2500)); 3], units };
     let assignment = levelled(&pool, usize::MAX);
-    for at in 0..3 {
-        let [replicas, rate] = pool.clusters[at].shares(&assignment.live(at));
+    for (at, cluster) in pool.clusters.iter().enumerate() {
+        let [replicas, rate] = cluster.shares(&assignment.live(at));
         assert!((replicas - 0.2).abs() < 0.021 && (rate - 0.2533).abs() < 0.021, "{replicas} {rate}");
     }
     assert_eq!(assignment.moves().len(), 190, "the first cluster ends at the edge of the band");

@@ -43,7 +43,7 @@ impl TopicGate {
     #[must_use]
     pub fn enter_all(&self, count: usize) -> bool {
         self.word
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, |word| {
+            .try_update(Ordering::AcqRel, Ordering::Acquire, |word| {
                 (word & HELD == 0).then_some(word + count)
             })
             .is_ok()

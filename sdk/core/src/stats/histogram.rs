@@ -218,7 +218,7 @@ impl HistogramSnapshot {
 
 /// Small values have one bucket each. For others, the index encodes the highest set bit and the `SUB_BUCKET_BITS` bits after it.
 fn bucket_of(value: u64) -> usize {
-    let shift = (u64::BITS - value.leading_zeros()).saturating_sub(SUB_BUCKET_BITS + 1);
+    let shift = value.bit_width().saturating_sub(SUB_BUCKET_BITS + 1);
     let bucket = (u64::from(shift) << SUB_BUCKET_BITS) + (value >> shift);
     // Always below BUCKETS: values have no more than BITS bits.
     usize::try_from(bucket).unwrap_or(BUCKETS - 1)

@@ -209,7 +209,7 @@ impl Admin {
         match before.filter(|before| !before.is_json()) {
             Some(before) if !before.restarts_for(after) => {}
             Some(before) => {
-                let switched = Some(&after.cluster).filter(|_| before.cluster != after.cluster);
+                let switched = (before.cluster != after.cluster).then_some(&after.cluster);
                 let gated =
                     after.gate.as_ref().filter(|_| before.gate != after.gate).map(|gate| &gate.cluster);
                 let targets: Vec<_> = [switched, gated].into_iter().flatten().collect();

@@ -127,7 +127,7 @@ impl ZmsBuilder {
         self.consumers = Configured::read(&mut source, &engine);
         let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         for (variable, near) in source.unknown_variables(names) {
-            let hint = near.map(|near| format!("; did you mean {near}?")).unwrap_or_default();
+            let hint = near.map_or_default(|near| format!("; did you mean {near}?"));
             tracing::warn!(variable, "this environment variable is no setting, and has no effect{hint}");
         }
         source.finish()

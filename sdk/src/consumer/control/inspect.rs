@@ -53,7 +53,7 @@ pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
         Phase::Running => State::Running,
     };
     let now = context.shared.now_ms();
-    let states = assigned.as_ref().map(|assigned| assigned.states().clone()).unwrap_or_default();
+    let states = assigned.as_ref().map_or_default(|assigned| assigned.states().clone());
     inspection.partitions = states
         .iter()
         .map(|(&partition, state)| partition_view(context, &inspection.topic, partition, state, now))
@@ -77,7 +77,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
         (view.assigned.clone(), view.migration.clone(), view.has_run, view.unassigned_since, view.last_poll)
     };
     let error = present.error.map(|(reason, since)| Cause::Broker { reason, since });
-    let partitions = assigned.as_deref().map(blocked).unwrap_or_default();
+    let partitions = assigned.as_deref().map_or_default(blocked);
     let blocked = (!partitions.is_empty()).then_some(Cause::Blocked { partitions });
     let joining = unassigned_since.filter(|_| has_run).map(|since| Cause::Joining { since });
     let outage = context.registry.as_ref().and_then(|probe| (probe.away_since)());
@@ -107,7 +107,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     .flatten()
     .chain(unused_links)
     .collect();
-    causes.extend(assigned.map(|assigned| standstills(&assigned, &causes)).unwrap_or_default());
+    causes.extend(assigned.map_or_default(|assigned| standstills(&assigned, &causes)));
     match (has_run, causes.is_empty()) {
         (false, _) => Health::Starting { causes },
         (true, true) => Health::Healthy,
@@ -125,7 +125,7 @@ fn partition_view(
     let progress = state.assignment.as_ref().map(|assignment| assignment.progress());
     let tracker = progress.as_ref().map(|progress| &progress.tracker);
     let trouble = progress.as_ref().and_then(|progress| progress.failing.clone());
-    let load = tracker.map(Tracker::load).unwrap_or_default();
+    let load = tracker.map_or_default(Tracker::load);
     let oldest = tracker.and_then(|tracker| Some((tracker.epoch(), tracker.oldest()?)));
     let oldest = oldest.map(|(epoch, oldest)| {
         let running = context.sizer.running(epoch.0, oldest.offset);

@@ -47,7 +47,7 @@ impl MigrationStatus {
                 if is_ready { MigrationWait::Nothing } else { MigrationWait::Target }
             }
             Awaited::Offsets(cluster, offsets) => {
-                let partitions = on(cluster).map(|client| client.drain_lag(offsets)).unwrap_or_default();
+                let partitions = on(cluster).map_or_default(|client| client.drain_lag(offsets));
                 if partitions.is_empty() {
                     MigrationWait::Nothing
                 } else {

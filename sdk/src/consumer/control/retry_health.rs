@@ -7,7 +7,7 @@ use crate::consumer::status::health::{Cause, Health};
 /// it handles new messages.
 pub(crate) fn health(reader: &SubscriptionContext) -> Health {
     let group = &reader.group;
-    let mut reasons = reader.retries.as_ref().map(|store| store.problems()).unwrap_or_default();
+    let mut reasons = reader.retries.as_ref().map_or_default(|store| store.problems());
     let mut causes = match inspect::health(reader) {
         stopped @ Health::Stopped { .. } => return stopped,
         Health::Healthy => Vec::new(),

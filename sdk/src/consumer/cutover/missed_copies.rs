@@ -207,8 +207,7 @@ mod tests {
         let start_at =
             start_at.iter().map(|(cluster, offset)| (cluster.to_string(), [(0, *offset)].into())).collect();
         let missed = MissedCopies::find(&route, &ModeOptions { start_at, ..ModeOptions::default() });
-        let bound =
-            |offsets: &Option<Vec<i64>>| offsets.as_ref().map(|it| it[0].to_string()).unwrap_or_default();
+        let bound = |offsets: &Option<Vec<i64>>| offsets.as_ref().map_or_default(|it| it[0].to_string());
         let visits = missed
             .visits
             .iter()

@@ -64,7 +64,7 @@ pub enum Exhausted {
 pub(crate) const DEAD_LETTER_PREFIX: &str = "dlq.";
 
 /// Delays are capped so that adding one to an `Instant` cannot overflow.
-const MAX_DELAY: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const MAX_DELAY: Duration = Duration::from_hours(365 * 24);
 
 /// The policy's decision after a handler call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -92,7 +92,7 @@ impl BarrierGate {
         }
 
         let growth = record.and_then(|record| record.last_growth_on(&assigned.origin.cluster));
-        let known = self.last_growth.replace(growth.as_ref().map(|it| it.id.clone()).unwrap_or_default());
+        let known = self.last_growth.replace(growth.as_ref().map_or_default(|it| it.id.clone()));
         // A client that opens long after the increase finds the partitions by itself.
         let is_new =
             |growth: &Barrier| known.map_or_else(|| growth.is_recent(unix_ms()), |id| id != growth.id);

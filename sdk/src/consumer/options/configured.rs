@@ -16,8 +16,8 @@ use crate::{
 
 const MILLISECOND: Duration = Duration::from_millis(1);
 const HOUR: Duration = Duration::from_secs(3600);
-const DAY: Duration = Duration::from_secs(24 * 3600);
-const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+const DAY: Duration = Duration::from_hours(24);
+const YEAR: Duration = Duration::from_hours(365 * 24);
 const BILLION: u64 = 1_000_000_000;
 
 /// The configured defaults for all subscriptions, and the overrides for individual groups.

@@ -92,7 +92,7 @@ impl Reporter {
             let view = context.view();
             (view.cluster.to_string(), view.assigned.clone())
         };
-        let states = assigned.map(|assigned| assigned.states().clone()).unwrap_or_default();
+        let states = assigned.map_or_default(|assigned| assigned.states().clone());
         let mut problems = self.failing_messages(&states);
         match health {
             Health::Starting { causes } | Health::Degraded { causes } => {

@@ -36,7 +36,7 @@ pub(super) struct FetchedRecords {
 impl FetchedRecords {
     /// Drops all records, and continues at `offset`.
     pub(super) fn restart(&mut self, offset: Option<i64>) {
-        let mut epochs = offset.map(|_| std::mem::take(&mut self.epochs)).unwrap_or_default();
+        let mut epochs = offset.map_or_default(|_| std::mem::take(&mut self.epochs));
         *self = Self { next: offset.map(|offset| epochs.seek(offset)), epochs, ..Self::default() };
     }
 

@@ -177,7 +177,7 @@ impl Prefetch {
     /// Takes over everything that the clients have received.
     pub(super) fn receive(&mut self, member: &Member, topic_id: &mut TopicIdMonitor) {
         self.receive_from_member(member, topic_id);
-        for number in self.reader.as_ref().map(BacklogReader::poll).unwrap_or_default() {
+        for number in self.reader.as_ref().map_or_default(BacklogReader::poll) {
             self.receive_from_reader(number, topic_id);
             self.act(member);
         }

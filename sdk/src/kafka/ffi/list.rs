@@ -73,7 +73,7 @@ pub(super) unsafe fn entry(element: *const sys::rd_kafka_topic_partition_t) -> L
             partition: (*element).partition,
             offset: (*element).offset,
             leader_epoch: Some(sys::rd_kafka_topic_partition_get_leader_epoch(element)).filter(|it| *it >= 0),
-            metadata: std::str::from_utf8(metadata).map(str::to_owned).unwrap_or_default(),
+            metadata: std::str::from_utf8(metadata).map_or_default(str::to_owned),
             error: ErrorCode::read(&raw const (*element).err),
             timestamp_ms: None,
         }

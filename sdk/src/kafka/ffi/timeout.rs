@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// The longest timeout. librdkafka counts milliseconds in 32 bits and treats a negative number as infinite.
-const MAX_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+const MAX_TIMEOUT: Duration = Duration::from_hours(24);
 
 /// Returns the time at which a timeout that starts now expires.
 pub(crate) fn deadline(timeout: Duration) -> Instant {

@@ -97,7 +97,7 @@ impl LastFetch {
 
     fn result(&self) -> Result<Token, String> {
         let token = self.success.as_ref().map(|cached| cached.token.clone());
-        token.ok_or_else(|| self.failure.as_ref().map(|(reason, _)| reason.clone()).unwrap_or_default())
+        token.ok_or_else(|| self.failure.as_ref().map_or_default(|(reason, _)| reason.clone()))
     }
 }
 

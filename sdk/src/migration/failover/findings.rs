@@ -97,7 +97,7 @@ impl Findings {
 
     /// Returns the cluster's health as far as `topic` is concerned.
     pub(super) fn health_for(&self, topic: &TopicName, now: Duration, down_after: Duration) -> ClusterHealth {
-        self.topics.get(topic).map(|topic| topic.health.health(now, down_after)).unwrap_or_default()
+        self.topics.get(topic).map_or_default(|topic| topic.health.health(now, down_after))
     }
 
     /// Returns whether a probe has ended since `topic` was watched, or none ever will.

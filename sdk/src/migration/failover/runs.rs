@@ -204,7 +204,7 @@ impl Runs {
 
     /// Returns why the topic's last run failed, or else what its run waits for.
     pub(super) fn obstacle(&self, topic: &TopicName) -> Option<String> {
-        let blockers = self.running.get(topic).map(|run| run.handle.progress().waits_for).unwrap_or_default();
+        let blockers = self.running.get(topic).map_or_default(|run| run.handle.progress().waits_for);
         if blockers.is_empty() {
             return self.failure(topic).map(str::to_owned);
         }

@@ -158,7 +158,7 @@ pub(super) struct Events(VecDeque<ControllerEvent>);
 
 impl Events {
     pub(super) fn push(&mut self, topic: Option<&TopicName>, text: String) {
-        let subject = topic.map(|topic| format!("topic {topic}: ")).unwrap_or_default();
+        let subject = topic.map_or_default(|topic| format!("topic {topic}: "));
         tracing::info!(target: "zms_sdk::controller", "{subject}{text}");
         self.keep(topic, text);
     }

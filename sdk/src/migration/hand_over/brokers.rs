@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// Kafka's default of `offsets.retention.minutes`.
-const OFFSET_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
+const OFFSET_RETENTION: Duration = Duration::from_hours(7 * 24);
 
 /// A topic on one cluster. An error is the reason why a fact cannot be read.
 #[derive(Clone, Copy)]

@@ -252,7 +252,7 @@ impl Inquiry<'_> {
     ) -> HandOver {
         let topic = self.topic;
         let group = &tracked.group;
-        let last_known = group.on(cluster).map(|it| it.next.as_slice()).unwrap_or_default();
+        let last_known = group.on(cluster).map_or_default(|it| it.next.as_slice());
         let ask_owner = format!(
             "if it lacks records, stop it and set its offsets on {cluster} to {last_known:?}, by partition, \
              and run `zmsctl migrate resume {topic}` before it starts; otherwise run: {}",
@@ -366,7 +366,7 @@ impl Inquiry<'_> {
         }
         Restart {
             cluster: cluster.clone(),
-            bootstrap: self.shared.clusters.spec(cluster).await.map(|it| it.bootstrap).unwrap_or_default(),
+            bootstrap: self.shared.clusters.spec(cluster).await.map_or_default(|it| it.bootstrap),
             offsets: position.next.clone(),
             seconds_left: left.map(|left| left.as_secs()),
         }

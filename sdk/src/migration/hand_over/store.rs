@@ -156,5 +156,5 @@ pub(super) async fn read<T>(
 }
 
 fn value<T: Default>(node: Option<Versioned<T>>) -> T {
-    node.map(|node| node.value).unwrap_or_default()
+    node.map_or_default(|node| node.value)
 }

@@ -38,7 +38,7 @@ pub(in crate::migration) async fn after_cutover(
     mut cutover: watch::Receiver<Option<(ClusterName, ClusterName)>>,
 ) -> Infallible {
     let ends = cutover.wait_for(Option::is_some).await.ok().and_then(|ends| ends.clone());
-    let Some((source, target)) = ends else { return std::future::pending().await };
+    let Some((source, target)) = ends else { match std::future::pending::<Infallible>().await {} };
     loop {
         // After a failover, the start offsets must not wait for the dead source.
         log(topic, Inquiry::new(shared, topic).only_on(&target).update().await);

@@ -174,7 +174,7 @@ fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> 
             )
         }
         (None, None) => {
-            let no_acl = support.acl.as_ref().err().map(|reason| format!("; {reason}")).unwrap_or_default();
+            let no_acl = support.acl.as_ref().err().map_or_default(|reason| format!("; {reason}"));
             let or_acl = |remedy| if support.acl.is_ok() { "use --fence acl".to_owned() } else { remedy };
             if context.options.mode == Mode::Strict {
                 let detail = format!("strict mode needs a write fence on {source}: {no_config}{no_acl}");

@@ -134,7 +134,7 @@ pub(in crate::migration) async fn preflight_linked(
         result.map(|result| (topic, result))
     }));
     let (own, others): (Vec<_>, Vec<_>) = results.await?.into_iter().partition(|(name, _)| *name == topic);
-    let mut own = own.first().map(|(_, result)| Preflight::clone(result)).unwrap_or_default();
+    let mut own = own.first().map_or_default(|(_, result)| Preflight::clone(result));
     let blocked = others.iter().filter(|(_, result)| !result.can_begin());
     let blocked: Vec<_> = blocked.map(|(name, _)| name.as_str()).collect();
     if own.can_begin() && !blocked.is_empty() {

@@ -76,7 +76,7 @@ impl TargetTopic<'_> {
     /// Checks the topic that [`create`](Self::create) would create.
     pub(super) async fn check_creation(&self, partitions: usize) -> Vec<Check> {
         match self.plan(partitions).await {
-            Ok(creation) => creation.map(|creation| creation.checks).unwrap_or_default(),
+            Ok(creation) => creation.map_or_default(|creation| creation.checks),
             Err(block) => vec![block],
         }
     }

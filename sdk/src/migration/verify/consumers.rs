@@ -318,11 +318,8 @@ impl<'a> Group<'a> {
 
     /// Whether a consumer has committed since the group's latest switch. The start offsets carry a migration's tag.
     fn has_advanced(&self, commits: &[Option<Commit>], includes: impl Fn(usize) -> bool) -> bool {
-        let starts = self
-            .migration
-            .group_record(self.name)
-            .map(|stored| stored.value.resume_offsets())
-            .unwrap_or_default();
+        let starts =
+            self.migration.group_record(self.name).map_or_default(|stored| stored.value.resume_offsets());
         commits.iter().enumerate().filter(|(partition, _)| includes(*partition)).any(|(partition, commit)| {
             commit
                 .as_ref()

@@ -275,7 +275,7 @@ async fn report_drained(cutover: Weak<Cutover>, round: Round) {
         let moving = state.route.as_ref().and_then(|route| route.moving.as_ref());
         let source = moving.and_then(|moving| moving.record.value.from.as_ref());
         let max_acked = source.map_or_else(Vec::new, |source| pipeline.acked.on(source).offsets());
-        let ranges = state.migration.ranges.as_ref().map(RangeCollector::ranges).unwrap_or_default();
+        let ranges = state.migration.ranges.as_ref().map_or_default(RangeCollector::ranges);
         let effects = state.migration.participant.quiet_with(&round, &max_acked, ranges);
         perform(&cutover, &mut state, effects).await;
     }
@@ -329,7 +329,7 @@ async fn answer_check(cutover: Weak<Cutover>, round: Round) {
         let mut state = cutover.state.lock().await;
         age = age.max(oldest_send(&cutover, &state));
         if bindings(&cutover, &state).all(|it| it.ages.read(Instant::now()).ended_until >= Some(began)) {
-            let ranges = state.migration.ranges.as_ref().map(RangeCollector::ranges).unwrap_or_default();
+            let ranges = state.migration.ranges.as_ref().map_or_default(RangeCollector::ranges);
             let effects = state.migration.participant.answer_check(&round, age, ranges);
             return perform(&cutover, &mut state, effects).await;
         }

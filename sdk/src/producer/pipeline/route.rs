@@ -174,7 +174,7 @@ impl ActiveRoute {
         message: Option<Message>,
     ) -> SendError {
         let (topic, cluster) = (self.topic.clone(), self.cluster().clone());
-        let message = message.map(Returned::from).unwrap_or_default();
+        let message = message.map_or_default(Returned::from);
         SendError::NotSent { topic, cluster, partition, kind: error.kind, reason: error.reason, message }
     }
 

@@ -77,7 +77,7 @@ impl Timers {
         let (position, last) = {
             let mut search = search.lock().await;
             search.advance(broker, deadline).await?;
-            (search.next, search.last.get(topic).map(LastMessages::to_vec).unwrap_or_default())
+            (search.next, search.last.get(topic).map_or_default(LastMessages::to_vec))
         };
         let mut waiting = 0;
         for message in last {

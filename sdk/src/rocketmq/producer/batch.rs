@@ -32,7 +32,7 @@ const MIN_COMPRESSED: usize = 4096;
 /// The approximate bytes of a record besides its key, payload and headers.
 const OVERHEAD: usize = 80;
 const FIRST_WITH_DLEDGER: i32 = crate::rocketmq::protocol::release::V4_5_0;
-const NO_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 3600);
+const NO_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 
 /// The producer's properties, with librdkafka's defaults.
 #[derive(Debug, Clone, Copy)]

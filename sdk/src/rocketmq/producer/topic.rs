@@ -237,7 +237,7 @@ impl Topic {
     pub(super) fn expire(&mut self, now: Instant, reporter: &mut Reporter) {
         let timeout = self.limits.delivery_timeout;
         let timed_out = |cause: Option<&EngineError>| {
-            let cause = cause.map(|error| format!(": {error}")).unwrap_or_default();
+            let cause = cause.map_or_default(|error| format!(": {error}"));
             Outcome::NotSent(failure(FailureKind::Unreachable, format!("the delivery timed out{cause}")))
         };
         reporter.report(expired(&mut self.unrouted, timeout, now), |_| timed_out(self.lookup.error.as_ref()));

@@ -113,7 +113,7 @@ fn describe(unhandled: &Unhandled) -> Vec<String> {
     let Unhandled { retries, dead_letter_topics, dead_letters, .. } = unhandled;
     let mut lines = Vec::new();
     if unhandled.may_have_retries() {
-        let place = retries.topic.as_ref().map(|topic| format!(" in {topic}")).unwrap_or_default();
+        let place = retries.topic.as_ref().map_or_default(|topic| format!(" in {topic}"));
         let overdue = match retries.overdue_ms.value() {
             _ if retries.waiting.is_zero() || retries.waiting.value().is_none() => String::new(),
             _ if retries.overdue_ms.is_zero() => ", none overdue".to_owned(),

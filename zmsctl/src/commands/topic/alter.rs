@@ -79,7 +79,7 @@ impl AlterArgs {
         let shown = |it: &Change| {
             let [from, to, default] =
                 [&it.from, &it.to, &it.default].map(|value| Some(configs::shown(&it.name, value.as_ref()?)));
-            let default = default.map(|value| format!(" ({value})")).unwrap_or_default();
+            let default = default.map_or_default(|value| format!(" ({value})"));
             let to = to.unwrap_or_else(|| format!("default{default}"));
             json!({ "cluster": it.cluster.as_str(), "config": it.name, "from": from, "to": to })
         };

@@ -39,9 +39,9 @@ async fn check(context: &Context, cluster: &ClusterName, topics: &[&TopicName]) 
     let brokers = Brokers::connect(&admin, cluster, context.timeout().min(TIMEOUT)).await?;
     for topic in topics {
         if brokers.topic(topic).await?.is_none() {
-            let existing = brokers.topics().await.map(|listing| listing.names).unwrap_or_default();
+            let existing = brokers.topics().await.map_or_default(|listing| listing.names);
             let similar = nearest(existing.iter().map(String::as_str), topic.as_str());
-            let similar = similar.map(|name| format!(" (did you mean {name}?)")).unwrap_or_default();
+            let similar = similar.map_or_default(|name| format!(" (did you mean {name}?)"));
             let create = create_command(&admin, topic).await;
             note(&format!(
                 "warning: topic {topic} does not exist on cluster {cluster}{similar}; create it with `{create}`, or remove \

@@ -45,8 +45,7 @@ pub(crate) async fn run(context: &Context, name: TopicName) -> Result<View, Comm
     shown["underReplicated"] = those(|it| it.in_sync < it.replicas);
     let own = |value: fn(&Setting) -> &String| {
         let own = description.settings.as_ref().map(|all| all.iter().filter(|it| it.is_own));
-        own.map(|own| own.map(|it| (it.name.as_str(), value(it).as_str())).collect::<Value>())
-            .unwrap_or_default()
+        own.map_or_default(|own| own.map(|it| (it.name.as_str(), value(it).as_str())).collect::<Value>())
     };
     let with_units = own(|it| &it.shown);
     shown["config"] = own(|it| &it.value);

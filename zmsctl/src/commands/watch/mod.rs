@@ -240,7 +240,7 @@ impl RuleTask {
             Transition::Firing => "firing",
             Transition::Resolved => "resolved",
         };
-        let from = source.map(|source| format!(", source: {source}")).unwrap_or_default();
+        let from = source.map_or_default(|source| format!(", source: {source}"));
         let (bound, words) = match value {
             Value::Known(_) => (None, ""),
             Value::AtLeast(_) => (Some(Bound::AtLeast), "at least "),

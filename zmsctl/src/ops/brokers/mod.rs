@@ -124,7 +124,7 @@ impl Brokers {
     }
 
     pub(crate) fn capabilities(&self) -> Capabilities {
-        self.client.admin().map(ClusterAdmin::capabilities).unwrap_or_default()
+        self.client.admin().map_or_default(ClusterAdmin::capabilities)
     }
 
     pub(crate) async fn topics(&self) -> Result<Listing, Problem> {

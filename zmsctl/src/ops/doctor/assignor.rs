@@ -59,6 +59,6 @@ pub(super) fn check(
 
 fn kind(client: &LiveClient) -> Option<Peer> {
     zms_core::migration::registration::classify_consumer(
-        client.data.as_ref().map(ToString::to_string).unwrap_or_default().as_bytes(),
+        client.data.as_ref().map_or_default(ToString::to_string).as_bytes(),
     )
 }

@@ -146,8 +146,7 @@ impl ClusterCheck {
         let message = producer::limits(&none, &self.meta.properties).map(|limits| limits.message);
         match client.broker_settings(timeout) {
             Ok(brokers) => {
-                let mut findings =
-                    message.map(|it| limits::cluster(&self.name, &brokers, it)).unwrap_or_default();
+                let mut findings = message.map_or_default(|it| limits::cluster(&self.name, &brokers, it));
                 findings.extend(self.unrecorded_expiration(&brokers));
                 findings.extend(self.topics(client, &brokers, timeout));
                 findings

@@ -67,6 +67,7 @@ fn default_topic(role: Role, group: &GroupName) -> Option<TopicName> {
     role.resolve(group, &LinkChoice::Default).ok().flatten()
 }
 
+#[expect(clippy::result_large_err, reason = "the caller keeps the finding by value")]
 async fn read_links<'a>(
     admin: &Admin,
     name: GroupName,

@@ -33,11 +33,11 @@ pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
     }
     for name in &snapshot.scope.clusters {
         findings.extend(node("cluster", name, &snapshot.clusters, |name| ClusterName::new(name).err()));
-        findings.extend(snapshot.cluster(name).map(|meta| cluster(name, meta)).unwrap_or_default());
+        findings.extend(snapshot.cluster(name).map_or_default(|meta| cluster(name, meta)));
     }
     for name in &snapshot.scope.topics {
         findings.extend(node("topic", name, &snapshot.topics, |name| TopicName::new(name).err()));
-        findings.extend(snapshot.topic(name).map(|meta| topic(name, meta, snapshot)).unwrap_or_default());
+        findings.extend(snapshot.topic(name).map_or_default(|meta| topic(name, meta, snapshot)));
     }
     for name in &snapshot.scope.groups {
         findings.extend(node("group", name, &snapshot.groups, |name| GroupName::new(name).err()));

@@ -103,7 +103,7 @@ impl RegistrySnapshot {
 
     /// Returns a group's entry as it applies to each of its topics, or nothing if it is unreadable.
     pub(super) fn group_per_topic(&self, name: &str) -> Vec<GroupMeta> {
-        self.group(name).map(GroupMeta::per_topic).unwrap_or_default()
+        self.group(name).map_or_default(GroupMeta::per_topic)
     }
 
     fn select_scope(&self, args: &Request) -> Result<Scope, CommandError> {

@@ -148,7 +148,7 @@ impl Checklist {
 /// Returns a result with `detail` in place of its own, and its remedy, wrapped to the terminal.
 pub(super) fn lines_of(check: &Check, detail: &str) -> Vec<String> {
     let accepted = check.risk.and_then(override_flag).filter(|_| check.status == CheckStatus::Warn);
-    let accepted = accepted.map(|flag| format!(" (accepted with {flag})")).unwrap_or_default();
+    let accepted = accepted.map_or_default(|flag| format!(" (accepted with {flag})"));
     let finding =
         wrap::hanging(&format!("  {:7} ", check.status), &format!("{}: {detail}{accepted}", check.name));
     let remedy = remedy(check).map(|remedy| wrap::hanging(&format!("{CONTINUATION}do: "), &remedy));

@@ -20,7 +20,7 @@ const PARENT: &str = "/zms/drain";
 /// A node holds up to 1 MB, and a topic's name has up to 255 bytes.
 const TOPICS_PER_NODE: usize = 2000;
 /// A drain that nobody has run for this long counts as given up, and is no longer reported.
-const GIVEN_UP_AFTER: Duration = Duration::from_secs(14 * 24 * 3600);
+const GIVEN_UP_AFTER: Duration = Duration::from_hours(14 * 24);
 
 /// A drain that has started and not succeeded.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]

@@ -46,7 +46,7 @@ pub(crate) async fn rows(
     let members = groups.iter().map(|group| async move {
         let clients = admin.members(group).await?;
         let topics = if clients.iter().any(LiveClient::predates_restores) {
-            admin.group_entry(group).await.map(|entry| entry.topic_names()).unwrap_or_default()
+            admin.group_entry(group).await.map_or_default(|entry| entry.topic_names())
         } else {
             Vec::new()
         };

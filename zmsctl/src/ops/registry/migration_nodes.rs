@@ -42,7 +42,7 @@ impl MigrationNodes {
         path: &str,
     ) -> Result<Result<Option<Self>, MetaError>, RegistryError> {
         let text = |node: Node| String::from_utf8_lossy(&node.data).into_owned();
-        let data = registry.read(path).await?.map(text).unwrap_or_default();
+        let data = registry.read(path).await?.map_or_default(text);
         let mut children = BTreeMap::new();
         if Record::parse(path, data.as_bytes()).is_ok_and(|record| record.as_ref().is_some_and(has_content)) {
             let names = registry.children(path).await?.unwrap_or_default();

@@ -72,7 +72,7 @@ impl StepContext<'_> {
 
     /// Succeeds once every group that was not skipped has consumed the old cluster up to its final offsets.
     pub(super) fn await_all_consumed(&self, tail: &ClusterName) -> Decision<()> {
-        let offsets = self.cutover_offsets().map(|offsets| offsets.final_to.clone()).unwrap_or_default();
+        let offsets = self.cutover_offsets().map_or_default(|offsets| offsets.final_to.clone());
         let (mut behind, mut pending_queries) = (Vec::new(), Vec::new());
         for group in self.migrating_groups().filter(|group| group.record.value.state != GroupState::Skipped) {
             let consumed = match self.await_broadcast_acks(group.name, AckPhase::Closing) {

@@ -54,9 +54,7 @@ impl StepContext<'_> {
     /// Returns the offsets up to which a group without SDK consumers must consume the source before it switches.
     pub(super) fn switch_offsets(&self, group: &GroupName, memory: &mut Memory) -> Decision<Vec<i64>> {
         match self.final_end(self.from, memory) {
-            Ok(None) => {
-                Ok(self.cutover_offsets().map(|offsets| offsets.final_to.clone()).unwrap_or_default())
-            }
+            Ok(None) => Ok(self.cutover_offsets().map_or_default(|offsets| offsets.final_to.clone())),
             Err(Step::Wait(blockers)) if self.state.is_java_group(group) => match blockers[..] {
                 [Blocker::EndsYoung { .. }] if self.may_switch_early(memory)? => self.ends_now(),
                 _ => Err(Step::Wait(blockers)),
@@ -164,7 +162,7 @@ impl StepContext<'_> {
     /// Waits until the group has consumed the source or has stalled: on a source that has failed again, or before an
     /// unreadable range that may hold only transaction markers. A stalled group returns once a backlog is confirmed.
     fn await_backlog(&self, group: MigratingGroup<'_>, memory: &mut Memory) -> Decision<()> {
-        let offsets = self.cutover_offsets().map(|offsets| &offsets.final_to[..]).unwrap_or_default();
+        let offsets = self.cutover_offsets().map_or_default(|offsets| &offsets.final_to[..]);
         let consumed = self.await_consumed(group.name, self.from, offsets);
         let is_unchecked = match &consumed {
             Ok(()) => false,

@@ -287,7 +287,7 @@ impl StoppedMigration {
     }
 
     pub(super) fn new(topic: &TopicName, refusals: Vec<Refusal>, record: &Record, current: Remedy) -> Self {
-        let name = |cluster: Option<&ClusterName>| cluster.map(ToString::to_string).unwrap_or_default();
+        let name = |cluster: Option<&ClusterName>| cluster.map_or_default(ToString::to_string);
         let (from, to) = (name(record.from.as_ref()), name(record.to.as_ref()));
         let traffic = match record.phase {
             Phase::Fence | Phase::Cut => "producers are still paused: act now".to_owned(),

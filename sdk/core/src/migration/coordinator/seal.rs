@@ -79,7 +79,7 @@ impl StepContext<'_> {
         let pending_of = Some(groups.map(|group| group.name.clone()).collect());
         let query = FenceQuery { is_chosen: true, pending_of, ..FenceQuery::new(cluster.clone()) };
         let response = memory.fence_inputs.ask(query)?.filter(|_| !without(Safeguard::PendingDeliveries));
-        Ok(response.map(|it| it.support.pending).unwrap_or_default())
+        Ok(response.map_or_default(|it| it.support.pending))
     }
 
     /// Returns whether the sealed source confirms that it holds retries of a group without SDK consumers. A

@@ -51,7 +51,7 @@ impl PlainGroup {
             current: Position::new(cluster.clone(), Start::Used),
             former: Vec::new(),
             prepared: None,
-            migration: last.map(|it| it.id.clone()).unwrap_or_default(),
+            migration: last.map_or_default(|it| it.id.clone()),
             expired: 0,
             others: OtherFields::default(),
         }

@@ -59,7 +59,7 @@ impl ShareGroup {
             presence: Presence::Absent,
             may_have_followed: false,
             given_up: BTreeSet::new(),
-            migration: route.arrivals.last().map(|last| last.id.clone()).unwrap_or_default(),
+            migration: route.arrivals.last().map_or_default(|last| last.id.clone()),
             others: OtherFields::default(),
         }
     }

@@ -303,7 +303,7 @@ impl Scenario {
             Event::AnswersCheck => {
                 let round = state.producers[who].withheld.take().expect("a check");
                 let producer = &mut state.producers[who];
-                let ranges = producer.collected.clone().map(|(_, ranges)| ranges).unwrap_or_default();
+                let ranges = producer.collected.clone().map_or_default(|(_, ranges)| ranges);
                 let effects = producer.part.answer_check(&round, Duration::ZERO, ranges);
                 self.producer_effects(state, who, effects);
             }
@@ -324,7 +324,7 @@ impl Scenario {
                 let producer = &mut state.producers[who];
                 let round = producer.holding.take().expect("holding");
                 let acked = producer.max_acked[source].clone();
-                let ranges = producer.collected.clone().map(|(_, ranges)| ranges).unwrap_or_default();
+                let ranges = producer.collected.clone().map_or_default(|(_, ranges)| ranges);
                 let effects = producer.part.quiet_with(&round, &acked, ranges);
                 self.producer_effects(state, who, effects);
             }

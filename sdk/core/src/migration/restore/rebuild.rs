@@ -61,7 +61,7 @@ pub fn rebuild(evidence: &Evidence, home: &ClusterName, id: &str, now_ms: u64) -
     let with_history =
         evidence.claims.iter().filter_map(|it| Some((it.record.recency(), it.history.as_ref()?)));
     let histories = [(evidence.record.recency(), &evidence.history)].into_iter().chain(with_history);
-    let history = histories.max_by_key(|(recency, _)| *recency).map(|(_, it)| it.clone()).unwrap_or_default();
+    let history = histories.max_by_key(|(recency, _)| *recency).map_or_default(|(_, it)| it.clone());
     let mut builder = Builder {
         evidence,
         home,

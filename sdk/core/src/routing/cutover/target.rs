@@ -36,10 +36,10 @@ impl ClientTarget {
         let Some(migration) = &self.route.moving else { return Vec::new() };
         let record = &migration.record.value;
         if record.is_running() && !record.mode.is_grow() && record.to.as_ref() == Some(self.cluster()) {
-            return migration.current_marks().map(|offsets| offsets.base_start.clone()).unwrap_or_default();
+            return migration.current_marks().map_or_default(|offsets| offsets.base_start.clone());
         }
         let last = migration.history.as_ref().and_then(|history| history.moves.last());
-        last.filter(|past| past.to == *self.cluster()).map(|past| past.base_start.clone()).unwrap_or_default()
+        last.filter(|past| past.to == *self.cluster()).map_or_default(|past| past.base_start.clone())
     }
 
     /// Returns whether a secondary client applies `consumeFrom` to partitions without a committed offset.

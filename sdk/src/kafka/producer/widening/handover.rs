@@ -193,14 +193,14 @@ fn busy_shares(clients: &[Arc<KafkaProducer>]) -> Option<HashMap<Share, u64>> {
     let mut busy = HashMap::new();
     for (position, client) in clients.iter().enumerate() {
         let _no_callbacks = client.counters.completing.try_lock_for(POLL_INTERVAL)?;
-        let backlog = client.native.load().as_ref().map(|native| native.backlog()).unwrap_or_default();
+        let backlog = client.native.load().as_ref().map_or_default(|native| native.backlog());
         busy.extend(backlog.into_iter().map(|(topic, records)| ((position, topic), records)));
     }
     Some(busy)
 }
 
 fn topics_up_to(client: &KafkaProducer, block: usize) -> HashSet<TopicName> {
-    client.native.load().as_ref().map(|native| native.topics_up_to(block)).unwrap_or_default()
+    client.native.load().as_ref().map_or_default(|native| native.topics_up_to(block))
 }
 
 /// Returns how long a hold waits for the next report.

@@ -142,7 +142,7 @@ fn differences(step: &Step<'_>) -> Vec<Difference> {
     if step.problem.is_some() {
         return Vec::new();
     }
-    let mut differences = step.edit.as_ref().map(Edit::differences).unwrap_or_default();
+    let mut differences = step.edit.as_ref().map_or_default(Edit::differences);
     let mut add =
         |key: &str, value| differences.push(Difference { key: key.to_owned(), from: None, to: Some(value) });
     if let Some((_, request)) = step.request {

@@ -83,7 +83,7 @@ impl Scope {
         } else {
             // The group is new, or has yet to get its offsets behind a history copy.
             let offsets = read(admin, path::migration_offsets(&meta.topic), CutoverOffsets::parse).await?;
-            offsets.filter(|it| it.id == record.id).map(|it| it.base_start).unwrap_or_default()
+            offsets.filter(|it| it.id == record.id).map_or_default(|it| it.base_start)
         };
         self.starts.insert(target.clone(), Start { floor, ..Start::default() });
         // A seal is set only once the groups have consumed the source, which nobody can read then.

@@ -19,7 +19,7 @@ impl Collectors {
         let mut status = self.controller.clone();
         loop {
             let copy = status.borrow_and_update().clone();
-            let controller = Arc::new(copy.map(Controller::from).unwrap_or_default());
+            let controller = Arc::new(copy.map_or_default(Controller::from));
             let _old = std::mem::replace(&mut *self.store.controller.lock(), controller);
             *self.store.controller_seen.lock() = Some(Instant::now());
             sleep(PAUSE.min(self.every)).await;

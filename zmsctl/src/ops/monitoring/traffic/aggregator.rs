@@ -57,7 +57,7 @@ pub(super) const CLIENT_TIMEOUT: Duration = Duration::from_secs(45);
 const MISSED_REPORTS: u32 = 3;
 
 /// A silent client and its report interval are forgotten after this time. The longest allowed interval is one hour.
-const RETENTION: Duration = Duration::from_secs(65 * 60);
+const RETENTION: Duration = Duration::from_mins(65);
 
 /// Bounds memory, because anyone can write to the statistics topics. Further clients are ignored.
 const MAX_CLIENTS: usize = 200_000;

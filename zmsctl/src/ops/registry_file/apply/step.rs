@@ -226,7 +226,7 @@ impl<M: Clone + PartialEq> Change<M> {
     }
 
     fn differences(&self, fields: impl Fn(&M) -> Fields) -> Vec<Difference> {
-        let (before, after) = (self.before.as_ref().map(&fields).unwrap_or_default(), fields(&self.after));
+        let (before, after) = (self.before.as_ref().map_or_default(&fields), fields(&self.after));
         let (before, after) = (flatten(&before), flatten(&after));
         let find =
             |side: &[(String, &Value)], key: &str| side.iter().find(|it| it.0 == key).map(|it| it.1.clone());

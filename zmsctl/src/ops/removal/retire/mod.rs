@@ -77,7 +77,7 @@ async fn retire(
 ) -> Result<(), Problem> {
     let Retirement { topic, cluster, basis, copy, checks, losses, letters } = retirement;
     let Some(basis) = basis.as_mut().filter(|_| obstacle(checks).is_none()) else {
-        let refusal = Problem::refused(obstacle(checks).map(reason).unwrap_or_default());
+        let refusal = Problem::refused(obstacle(checks).map_or_default(reason));
         return if is_gone(inventory, topic, cluster).await { Ok(()) } else { Err(refusal) };
     };
     if let Some(loss) = losses.iter().find(|loss| !loss.is_within(accepted)) {

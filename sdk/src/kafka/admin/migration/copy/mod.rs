@@ -112,7 +112,7 @@ impl HistoryCopier for KafkaCopier {
     }
 
     fn deviations(&self) -> Vec<&'static str> {
-        self.session.as_ref().map(CopySession::deviations).unwrap_or_default()
+        self.session.as_ref().map_or_default(CopySession::deviations)
     }
 }
 
