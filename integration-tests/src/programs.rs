@@ -20,15 +20,25 @@ pub fn zmsctl() -> &'static Path {
 /// # Panics
 /// If the program is missing or older than its sources, because `cargo test` does not build it.
 pub fn built(name: &str) -> PathBuf {
-    let running = env::current_exe().expect("this program's path");
-    let directory = running.ancestors().skip(1).find(|directory| !directory.ends_with("deps"));
-    let program = directory.expect("a build directory").join(name);
+    let program = profile_directory().join(name);
     assert!(
         is_current(&program).unwrap_or(false),
         "{} is missing or older than its sources; `./dev test TARGET` builds it first",
         program.display()
     );
     program
+}
+
+/// Returns the directory of the running program's profile, such as `target/debug`.
+///
+/// # Panics
+/// If the program is not in a build directory.
+pub fn profile_directory() -> PathBuf {
+    let running = env::current_exe().expect("this program's path");
+    let directory = running.parent().expect("a build directory");
+    // Cargo puts a program in that directory, and a test in `build/PACKAGE/HASH/out` below it.
+    let levels = if directory.ends_with("out") { 4 } else { 0 };
+    directory.ancestors().nth(levels).expect("a build directory").to_owned()
 }
 
 /// Compares a program with the sources that cargo lists beside it, in the syntax of a makefile.

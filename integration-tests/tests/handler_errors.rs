@@ -2,18 +2,28 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-use std::{env, fs, process::Command};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
 
-use zms_integration_tests::documents::project;
+use zms_integration_tests::{documents::project, programs::profile_directory};
+
+fn entries(directory: impl AsRef<Path>) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path())
+}
 
 /// Compiles a call against the newest build of the SDK, and returns the compiler's output.
 fn compile(call: &str) -> String {
-    let dependencies = env::current_exe().unwrap().with_file_name("");
-    let sdk = fs::read_dir(&dependencies)
-        .unwrap()
-        .flatten()
-        .filter(|file| file.file_name().to_string_lossy().starts_with("libzms_sdk-"))
-        .filter(|file| file.path().extension().is_some_and(|it| it == "rlib"))
+    // Each build of a package has a directory of its own.
+    let builds = entries(profile_directory().join("build")).flat_map(entries);
+    let outputs: Vec<_> = builds.map(|build| build.join("out")).collect();
+    let sdk = outputs
+        .iter()
+        .flat_map(entries)
+        .filter(|file| file.file_name().unwrap().to_string_lossy().starts_with("libzms_sdk-"))
+        .filter(|file| file.extension().is_some_and(|it| it == "rlib"))
         .max_by_key(|file| file.metadata().unwrap().modified().unwrap())
         .unwrap();
     let directory = tempfile::tempdir().unwrap();
@@ -26,8 +36,9 @@ fn compile(call: &str) -> String {
     );
     fs::write(directory.path().join("service.rs"), source).unwrap();
     let mut rustc = Command::new("rustc");
-    rustc.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "-Awarnings", "-L"]);
-    rustc.arg(dependencies).arg(format!("--extern=zms_sdk={}", sdk.path().display()));
+    rustc.args(["--edition=2024", "--crate-type=lib", "--emit=metadata", "-Awarnings"]);
+    rustc.args(outputs.iter().map(|output| format!("-Ldependency={}", output.display())));
+    rustc.arg(format!("--extern=zms_sdk={}", sdk.with_extension("rmeta").display()));
     rustc.arg(directory.path().join("service.rs")).arg("--out-dir").arg(directory.path());
     // The errors quote the SDK's source, whose paths are relative to the workspace.
     String::from_utf8(rustc.current_dir(project()).output().unwrap().stderr).unwrap()
