@@ -1,5 +1,5 @@
 //! The files of `./dev dist aarch64` in a migration on real servers, under QEMU: `./dev test aarch64`. It
-//! builds them first, and unpacks Debian's Python for that processor.
+//! builds them first, and unpacks Debian's C library and conda-forge's Python for that processor.
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
@@ -60,7 +60,7 @@ async fn zmsctl_migrates_a_topic_under_go_and_python_services() {
         };
         workload.launch(name, group.map(str::to_owned), command).await
     };
-    let interpreter = root.join("usr/bin/python3");
+    let interpreter = target().join("conda/aarch64/python3/bin/python3");
     let python = [interpreter.to_str().unwrap(), "-u", "service.py"];
     let go = ["./service"];
     let members =

@@ -65,12 +65,14 @@ impl Host {
     /// Returns a command that runs a program of this host in `directory`.
     pub(crate) fn command(&self, directory: &Path, program: impl AsRef<Path>) -> Command {
         let services = project().canonicalize().unwrap().join("target/services");
-        let shared = ["/dev".into(), "/proc".into(), env::temp_dir(), dist(), services];
+        let python = target().join("conda/x86_64/python3");
+        let shared = ["/dev".into(), "/proc".into(), env::temp_dir(), dist(), services, python.clone()];
         let shared = shared.iter().chain([&self.home, &self.go_root, &self.go_downloads]);
         let installed = [
             self.service_directory().join(".venv/bin"),
             self.home.join(".local/bin"),
             self.go_root.join("bin"),
+            python.join("bin"),
         ];
         let path = installed.into_iter().chain(["/usr/bin", "/usr/sbin"].map(PathBuf::from));
         let mut command = Command::new("unshare");

@@ -149,3 +149,14 @@ def test_invalid_subscriptions_are_refused(client):
     ]:
         with pytest.raises(zms.ConfigError, match=text):
             client.subscribe("billing", print, **options)
+
+
+def test_a_handlers_annotation_may_name_a_type_that_only_a_type_checker_imports(client):
+    seen = []
+
+    def handle(delivery: NotImported):  # noqa: F821
+        seen.append(delivery)
+
+    client.send_batch("orders", numbered(range(1)))
+    client.subscribe("billing", handle)
+    eventually(lambda: numbers(seen) == [0])

@@ -32,7 +32,7 @@ Handler = Callable[[Any], Awaitable[object]]
 Admission = _native.Pending[None] | None
 
 
-def connect_async(zookeeper: str | None = None, **options: Unpack[ConnectOptions]) -> "AsyncClient":
+def connect_async(zookeeper: str | None = None, **options: Unpack[ConnectOptions]) -> AsyncClient:
     """Like `connect`. Use the result in `async with`, or await it."""
     return AsyncClient(zookeeper, None, options)
 
@@ -140,7 +140,7 @@ class AsyncClient:
         group: str,
         handler: Callable[[Delivery], Awaitable[object]],
         **options: Unpack[SubscribeOptions],
-    ) -> "AsyncSubscription":
+    ) -> AsyncSubscription:
         """Joins a group, and awaits `handler` in worker tasks. An exception is a failed attempt."""
         return await self._subscribe(group, handler, None, options)
 
@@ -150,7 +150,7 @@ class AsyncClient:
         limit: int,
         handler: Callable[[list[Delivery]], Awaitable[object]],
         **options: Unpack[SubscribeOptions],
-    ) -> "AsyncSubscription":
+    ) -> AsyncSubscription:
         """Like `subscribe`, for 1 to `limit` messages of one partition. An exception fails them all."""
         return await self._subscribe(group, handler, limit, options)
 
@@ -200,7 +200,7 @@ class AsyncClient:
 
     async def _subscribe(
         self, group: str, handler: Handler, batch: int | None, options: SubscribeOptions
-    ) -> "AsyncSubscription":
+    ) -> AsyncSubscription:
         check_handler(handler, "the handler", may_be_async=True)
         client = self._handle()
         tasks = Tasks(group, self._callers, self._events)

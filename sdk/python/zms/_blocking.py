@@ -4,7 +4,7 @@ import json
 import threading
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, Unpack
 
 from zms import _native, _process, _tracing
 from zms._callbacks import Callbacks
@@ -28,10 +28,8 @@ from zms._records import Delivery, Headers, Key, Receipt, Value
 from zms._signals import on_stop_signal
 from zms._threads import Callers, Threads
 
-T = TypeVar("T")
 
-
-def connect(zookeeper: str | None = None, **options: Unpack[ConnectOptions]) -> "Client":
+def connect(zookeeper: str | None = None, **options: Unpack[ConnectOptions]) -> Client:
     """Connects to the registry at an address such as "zk1:2181,zk2:2181/prod". The default is ZMS_ZK."""
     return Client(zookeeper, None, options)
 
@@ -95,7 +93,7 @@ class Client:
 
     def subscribe(
         self, group: str, handler: Callable[[Delivery], object], **options: Unpack[SubscribeOptions]
-    ) -> "Subscription":
+    ) -> Subscription:
         """Joins a group, and calls `handler` on worker threads. An exception is a failed attempt."""
         return self._subscribe(group, handler, None, options)
 
@@ -105,7 +103,7 @@ class Client:
         limit: int,
         handler: Callable[[list[Delivery]], object],
         **options: Unpack[SubscribeOptions],
-    ) -> "Subscription":
+    ) -> Subscription:
         """Like `subscribe`, for 1 to `limit` messages of one partition. An exception fails them all."""
         return self._subscribe(group, handler, limit, options)
 
@@ -134,7 +132,7 @@ class Client:
 
     def _subscribe(
         self, group: str, handler: Callable[[Any], object], batch: int | None, options: SubscribeOptions
-    ) -> "Subscription":
+    ) -> Subscription:
         check_handler(handler, "the handler", may_be_async=False)
         _process.check_threads()
         threads = Threads(group, self._callers)
@@ -189,7 +187,7 @@ class Subscription:
             stopping.result()
 
 
-def wait(pending: Pending[T], timeout: float | None = None) -> T:
+def wait[T](pending: Pending[T], timeout: float | None = None) -> T:
     """Waits for an operation, and cancels it at a timeout or an interrupt."""
     try:
         return pending.result(timeout)

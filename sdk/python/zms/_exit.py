@@ -87,7 +87,7 @@ def _await(ending: Pending[None], failure: str, timeout: float) -> None:
             continue  # A pool sends SIGTERM to a child that has announced its exit.
         except ZmsError as error:
             logger.error("%s: %s", failure, error)
-        except (TimeoutError, KeyboardInterrupt):
+        except TimeoutError, KeyboardInterrupt:
             logger.error("%s: the wait has ended early, so unacknowledged sends may be lost", failure)
         return
 

@@ -1,6 +1,7 @@
 """Makes sure that an application's function either runs to its end or is refused."""
 
 import inspect
+from annotationlib import Format
 from collections.abc import Callable
 from contextvars import copy_context
 from functools import partial
@@ -50,9 +51,10 @@ def check_handler(handler: Callable[[Any], object], what: str, may_be_async: boo
     """Refuses a handler whose every call would fail, before it can use up the attempts of any message."""
     check_function(handler, what, may_be_async)
     try:
-        # A decorator may supply arguments of the function that it wraps.
-        signature = inspect.signature(handler, follow_wrapped=False)
-    except (TypeError, ValueError):
+        # A decorator may supply arguments of the function that it wraps. An annotation may name a type
+        # that only a type checker imports, so it is not evaluated.
+        signature = inspect.signature(handler, follow_wrapped=False, annotation_format=Format.STRING)
+    except TypeError, ValueError:
         return  # Some built-in functions have no signature.
     try:
         signature.bind(None)

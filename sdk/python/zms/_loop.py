@@ -4,13 +4,11 @@ import asyncio
 import os
 from contextvars import Context
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from zms import _native
 from zms._dispatch import dispatch
 from zms._native import Pending
-
-T = TypeVar("T")
 
 
 class LoopEvents:
@@ -23,7 +21,7 @@ class LoopEvents:
         Context().run(loop.add_reader, self.native.fileno(), dispatch, self.native)
 
     @classmethod
-    def of_running_loop(cls) -> "LoopEvents":
+    def of_running_loop(cls) -> LoopEvents:
         loop = asyncio.get_running_loop()
         for closed in [known for known in list(_by_loop) if known.is_closed()]:
             _by_loop.pop(closed, None)
@@ -34,7 +32,7 @@ class LoopEvents:
             _native.check_process()
             raise RuntimeError("the client belongs to another event loop")
 
-    async def wait(self, pending: Pending[T]) -> T:
+    async def wait[T](self, pending: Pending[T]) -> T:
         """Waits for an operation and for the calls queued before its end. A cancellation cancels it too."""
         try:
             self.check_loop()

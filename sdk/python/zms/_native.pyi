@@ -1,6 +1,6 @@
 import os
 from collections.abc import Callable, Sequence
-from typing import Any, Generic, Literal, TypeVar, final
+from typing import Any, Literal, final
 
 from zms import _records
 from zms._options import Callback
@@ -8,7 +8,6 @@ from zms._records import Headers, Key, Value
 
 VERSION: str
 
-_T = TypeVar("_T")
 _Function = Callable[[Any, Any], object]
 _Settings = list[tuple[str, str]]
 
@@ -20,9 +19,9 @@ class Receipt: ...
 class Delivery: ...
 
 @final
-class Pending(Generic[_T]):
+class Pending[T]:
     def done(self) -> bool: ...
-    def result(self, timeout: float | None = None) -> _T: ...
+    def result(self, timeout: float | None = None) -> T: ...
     def _notify(self, events: Events, function: _Function) -> None: ...
     def _observe(self, events: Events, function: Callback) -> None: ...
     def _cancel(self) -> None: ...

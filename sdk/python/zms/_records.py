@@ -101,7 +101,7 @@ class Message:
 
     def __init__(
         self,
-        value: "Value",
+        value: Value,
         *,
         key: Key = None,
         headers: Headers = None,

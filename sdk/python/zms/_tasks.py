@@ -16,7 +16,7 @@ from zms._loop import LoopEvents
 
 Function = Callable[[Any], object]
 Callers = dict[asyncio.Task[Any], str]
-Steps = Generator[Any, Any, None]
+Steps = Generator[Any, Any]
 
 # A worker lets other tasks run after this many calls, in case its handler never waits.
 _CALLS_PER_TURN = 64
@@ -87,7 +87,7 @@ class Tasks:
                 call = _tracing.call_traced_async if _tracing.is_enabled() else call_async
                 if (rest := _start_in(self._context.copy(), call(handler, work))) is not None:
                     await rest
-            except (KeyboardInterrupt, SystemExit, GeneratorExit, NotRun):
+            except KeyboardInterrupt, SystemExit, GeneratorExit, NotRun:
                 raise
             except asyncio.CancelledError as error:
                 if limit is not None and limit.has_expired:
@@ -101,7 +101,7 @@ class Tasks:
             finally:
                 if limit is not None:
                     limit.timer.cancel()
-            # The time limit leaves a count, and so does a failed `TaskGroup` before Python 3.13.
+            # The time limit leaves a count.
             while task.cancelling():
                 task.uncancel()
             calls += 1
@@ -110,7 +110,7 @@ class Tasks:
 
 
 class _Limit:
-    """Cancels a task after some seconds. `asyncio.timeout` would be misled by a failed `TaskGroup`."""
+    """Cancels a task after some seconds."""
 
     def __init__(self, task: asyncio.Task[Any], seconds: float) -> None:
         self.has_expired = False
