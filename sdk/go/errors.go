@@ -55,8 +55,7 @@ func (f *failure) Unwrap() []error { return f.classes }
 // KindOf names the cause of an error of this package, such as "too_large" or "unregistered". The manual
 // lists the kinds. It returns "" for any other error.
 func KindOf(err error) string {
-	var known *failure
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*failure](err); ok {
 		return known.kind
 	}
 	return ""

@@ -2,7 +2,10 @@
 
 package zms
 
-import "time"
+import (
+	"slices"
+	"time"
+)
 
 // Message is a message to send. The client copies it, so the caller may reuse its slices after the call.
 type Message struct {
@@ -59,9 +62,9 @@ type Delivery struct {
 
 // Header returns the value of the last header with this name, or nil.
 func (d *Delivery) Header(name string) []byte {
-	for i := len(d.Headers) - 1; i >= 0; i-- {
-		if d.Headers[i].Name == name {
-			return d.Headers[i].Value
+	for _, header := range slices.Backward(d.Headers) {
+		if header.Name == name {
+			return header.Value
 		}
 	}
 	return nil
