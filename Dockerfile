@@ -1,7 +1,7 @@
 # docker build --tag zmsctl .
 # docker build --tag zms-orders --target orders .    # the example service
 
-FROM rust:1.95-bookworm AS source
+FROM rust:1.100-bookworm AS source
 WORKDIR /src
 COPY . .
 

@@ -1,5 +1,5 @@
 name: Prepare
-description: Selects the versions of Rust, Java and Python that the tests use, and allows network namespaces.
+description: Selects the versions of the languages that the tests use, and allows network namespaces.
 
 runs:
   using: composite
@@ -7,17 +7,22 @@ runs:
     - uses: actions/setup-java@v4
       with:
         distribution: temurin
-        java-version: 17
+        java-version: 25
         cache: maven
     - uses: actions/setup-python@v5
       with:
-        python-version: |
-          3.14
-          3.11
+        python-version: "3.15"
+    - uses: actions/setup-go@v5
+      with:
+        go-version-file: sdk/go/go.mod
+        cache: false
+    - uses: actions/setup-node@v4
+      with:
+        node-version: 26
     # It provides the compilers of a release, and Redis.
     - uses: mamba-org/setup-micromamba@v2
     # A newer clippy can have new lints, so the version is fixed.
-    - run: rustup toolchain install 1.95 --profile minimal --component clippy,rustfmt && rustup default 1.95
+    - run: rustup toolchain install 1.100 --profile minimal --component clippy,rustfmt && rustup default 1.100
       shell: bash
     # RocketMQ's tests and the browser's sandbox need user namespaces, which Ubuntu restricts.
     - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0

@@ -167,7 +167,7 @@ fn docker_up(brokers: u8) -> Result<LocalServices, String> {
             Availability::Ready => String::new(),
         };
         return Err(format!(
-            "{missing}docker is not responding (`docker info`): install Java 17 and Maven, or docker"
+            "{missing}docker is not responding (`docker info`): install Java 25 and Maven, or docker"
         ));
     }
     if brokers > 1 {

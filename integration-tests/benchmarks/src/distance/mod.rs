@@ -135,9 +135,7 @@ fn build_confluent_peer() -> Result<PathBuf, Failure> {
     let mut cargo = Command::new("cargo");
     cargo.args(["build", "--quiet", "--release", "--locked", "--manifest-path", manifest, "--target-dir"]);
     if !cargo.arg(&target).status()?.success() {
-        return Err(
-            "cannot build Confluent's client, which needs Rust 1.95; leave it out with --sides".into()
-        );
+        return Err("cannot build Confluent's client; leave it out with --sides".into());
     }
     Ok(target.join("release/confluent-peer"))
 }

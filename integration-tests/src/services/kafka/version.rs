@@ -31,7 +31,7 @@ impl KafkaVersion {
     /// When Maven is missing or fails.
     pub fn class_path(self) -> Result<String, ServiceError> {
         let (kafka, scala, zookeeper) = match self {
-            // Its own ZooKeeper client, 3.4.13, cannot resolve addresses on Java 17.
+            // Its own ZooKeeper client, 3.4.13, cannot resolve addresses on Java 17 or later.
             Self::V2_2 => ("2.2.1", "2.12", "3.4.10"),
             Self::V2_5 => ("2.5.1", "2.12", "3.5.9"),
             Self::V2_8 => ("2.8.2", "2.13", "3.5.9"),
