@@ -1,7 +1,14 @@
+import java.util.List;
 import java.util.Map;
+
+import javax.security.auth.callback.Callback;
+import javax.security.auth.callback.NameCallback;
+import javax.security.auth.callback.PasswordCallback;
+import javax.security.auth.login.AppConfigurationEntry;
 
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.security.auth.AuthenticateCallbackHandler;
 import org.apache.kafka.common.serialization.StringSerializer;
 
 /** {@code BOOTSTRAP USER PASSWORD TOPIC}: sends one batch of 20 records, and prints the outcome of each. */
@@ -13,6 +20,7 @@ public final class BatchProducer {
                 "security.protocol", "SASL_PLAINTEXT",
                 "sasl.mechanism", "PLAIN",
                 "sasl.jaas.config", login.formatted(args[1], args[2]),
+                "sasl.client.callback.handler.class", Credentials.class,
                 "enable.idempotence", false,
                 "linger.ms", 10_000);
         try (var producer = new KafkaProducer<>(config, new StringSerializer(), new StringSerializer())) {
@@ -22,5 +30,29 @@ public final class BatchProducer {
                         (stored, error) -> System.out.println(error == null ? "stored" : error.getClass().getSimpleName()));
             }
         }
+    }
+
+    /** Replaces the handler of Kafka 2.2.1, which calls {@code Subject.getSubject}. That throws on Java 25. */
+    public static final class Credentials implements AuthenticateCallbackHandler {
+        private Map<String, ?> options;
+
+        @Override
+        public void configure(Map<String, ?> config, String mechanism, List<AppConfigurationEntry> logins) {
+            options = logins.getFirst().getOptions();
+        }
+
+        @Override
+        public void handle(Callback[] callbacks) {
+            for (Callback callback : callbacks) {
+                if (callback instanceof NameCallback name) {
+                    name.setName((String) options.get("username"));
+                } else if (callback instanceof PasswordCallback password) {
+                    password.setPassword(((String) options.get("password")).toCharArray());
+                }
+            }
+        }
+
+        @Override
+        public void close() {}
     }
 }
