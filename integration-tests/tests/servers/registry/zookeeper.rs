@@ -262,7 +262,10 @@ async fn a_network_partition_is_detected_and_recovered_from() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn many_paths_are_watched_at_once() {
-    let Setup { client, operator, server: _server, proxy: _proxy } = setup(LONG).await;
+    let Setup { server, operator, client: _client, proxy: _proxy } = setup(LONG).await;
+    // The timeouts of all calls start together, so each must outlast the requests of all the others.
+    let options = ZooKeeperOptions::new(server.connect_string()).session_timeout(LONG);
+    let client = connect(options.request_timeout(TIMEOUT)).await;
     let recorder = Recorder::listening_to(&*client);
     let paths: Vec<String> = (0..1000).map(|n| format!("/topic-{n:04}")).collect();
     let armed = paths.iter().map(|path| client.watch(path));
