@@ -3,7 +3,8 @@ module benchmarks
 go 1.27
 
 require (
-	github.com/confluentinc/confluent-kafka-go/v2 v2.16.1
+	// beside_test.go needs another version of librdkafka than the SDK has.
+	github.com/confluentinc/confluent-kafka-go/v2 v2.14.1
 	github.com/twmb/franz-go v1.22.6
 	zms v0.0.0
 )
