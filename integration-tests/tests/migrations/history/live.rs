@@ -6,6 +6,7 @@ use std::{
         Arc, Mutex,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    time::Duration,
 };
 
 use zms_integration_tests::{
@@ -24,6 +25,8 @@ use super::{
 
 /// Live messages overwrite this many of the topic's keys. Must be even, so that a key keeps its partition.
 const LIVE_KEYS: usize = 1000;
+/// Beside other tests under load, a debug build can take two minutes to copy a million records.
+const LARGE_COPY_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// Sends numbered messages, and checks each of its consumers.
 pub(super) struct Service {
@@ -125,7 +128,7 @@ fn a_million_compacted_records_migrate_under_load_although_the_coordinator_is_ki
     fixture.await_copied(200_000);
     drop(killed);
     assert!(fixture.status()["copy"]["copied"].as_u64().unwrap() < 1_000_000);
-    let ended = fixture.copy(FAST).wait().expect(0);
+    let ended = fixture.copy(FAST).wait_within(LARGE_COPY_TIMEOUT).expect(0);
     println!("{}{}", ended.stderr, ended.stdout);
     let sent = service.finish(0);
 
