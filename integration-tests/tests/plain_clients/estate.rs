@@ -76,7 +76,9 @@ impl Estate {
         let registry = Admin::new(Arc::new(fixture.operator.connect()));
         // One group of each 18 reads three topics.
         let groups = orders.chunks(20).flat_map(|all| [&all[..3]].into_iter().chain(all[3..].chunks(1)));
-        let services = groups.map(|topics| Service::start(&registry, &zms, topics));
+        // The services of a large estate send less often, or they would leave the commands no CPU time.
+        let pace = Pace::PerSecond(if scale == 1 { 5 } else { 1 });
+        let services = groups.map(|topics| Service::start(&registry, &zms, topics, pace));
         let services = block_on(futures_util::future::join_all(services));
         let readers: Vec<_> = logs.iter().map(|topic| PlainReader::start(source, topic)).collect();
         let writer = PlainWriter::start(source);
@@ -103,7 +105,7 @@ fn send(producer: &FutureProducer, topic: &str, payload: &str) {
 }
 
 impl Service {
-    async fn start(registry: &Admin, zms: &Zms, topics: &[String]) -> Self {
+    async fn start(registry: &Admin, zms: &Zms, topics: &[String], pace: Pace) -> Self {
         let cluster = "a".parse().unwrap();
         let names: Vec<_> = topics.iter().map(|topic| topic.parse().unwrap()).collect();
         for topic in &names {
@@ -117,7 +119,7 @@ impl Service {
         let topics: Vec<_> = topics.iter().map(String::as_str).collect();
         let workload = Workload::named(&topics, &group, Check::CLEAN);
         let member = workload.member_with(zms, |subscriber| subscriber).await;
-        let load = workload.load(&group).pace(Pace::PerSecond(5));
+        let load = workload.load(&group).pace(pace);
         Self { producer: load.start(&[zms]).await, workload, _member: member }
     }
 }
