@@ -139,10 +139,10 @@ mod tests {
 
 #[cfg(all(test, loom))]
 mod loom {
-    use ::loom::{
-        sync::{Arc, atomic::AtomicBool},
-        thread,
-    };
+    // A failed model drops its threads outside the model, where loom's `Arc` would abort the process.
+    use std::sync::Arc;
+
+    use ::loom::{sync::atomic::AtomicBool, thread};
 
     use super::*;
 
