@@ -207,11 +207,11 @@ impl Subscription {
         self.control.inspect()
     }
 
-    /// Pauses fetching on all current and future partitions until [`resume`](Self::resume).
+    /// Pauses all current and future partitions until [`resume`](Self::resume).
     ///
-    /// The pause takes effect within about 100 ms. Messages that are already buffered are still handled, up to
-    /// [`max_buffered_messages`](crate::Subscriber::max_buffered_messages). The subscription stays in its group, and
-    /// the pause survives rebalances. A switch to another cluster waits for it to end.
+    /// No further handler call or retry begins, and a stream yields no further message. Running calls finish,
+    /// and fetched messages wait in the buffer. The subscription stays in its group, and the pause survives
+    /// rebalances. A switch to another cluster waits for it to end.
     pub fn pause(&self) {
         change_pauses(&self.control.0, |pauses| pauses.all = true);
     }
@@ -222,14 +222,15 @@ impl Subscription {
     }
 
     /// Like [`pause`](Self::pause), for these partitions whenever they are assigned to this subscription. Unknown
-    /// partitions are ignored. If the group has several topics, this pauses these partitions of each.
+    /// partitions are ignored. If the group has several topics, this pauses these partitions of each. Their
+    /// messages in a retry topic wait too.
     pub fn pause_partitions(&self, partitions: &[i32]) {
-        change_pauses(self.control.own(), |pauses| pauses.partitions.extend(partitions));
+        change_pauses(&self.control.0, |pauses| pauses.partitions.extend(partitions));
     }
 
     /// Undoes [`pause_partitions`](Self::pause_partitions).
     pub fn resume_partitions(&self, partitions: &[i32]) {
-        change_pauses(self.control.own(), |pauses| {
+        change_pauses(&self.control.0, |pauses| {
             pauses.partitions.retain(|partition| !partitions.contains(partition));
         });
     }
@@ -316,7 +317,7 @@ fn seek_target(
 
 fn change_pauses(contexts: &[Arc<SubscriptionContext>], change: impl Fn(&mut Paused)) {
     for context in contexts {
-        change(&mut context.shared.pauses.lock());
+        context.shared.pauses.change(&change);
         context.shared.wakeup.notify();
     }
 }

@@ -48,7 +48,7 @@ impl ClientDriver {
             workers.check(&self.context, &self.options);
             let left =
                 state.assigned().and_then(|assigned| unread_offsets(assigned, visit.limits.as_deref()));
-            if std::mem::replace(&mut unread, left) != left || self.context.shared.pauses.lock().is_any() {
+            if std::mem::replace(&mut unread, left) != left || self.context.shared.pauses.is_any() {
                 changed_at = Instant::now();
             }
             let timeouts = self.options.drain_timeouts;

@@ -206,7 +206,7 @@ impl CutoverDriver {
         let context = &self.client.context;
         let outage = is_migrating(self.machine.route()).then(|| context.registry_away()).flatten();
         CutoverStatus {
-            is_paused: self.machine.is_switching() && context.shared.pauses.lock().is_any(),
+            is_paused: self.machine.is_switching() && context.shared.pauses.current().is_requested(),
             registry_outage: outage.unwrap_or_default(),
         }
     }

@@ -29,19 +29,22 @@ pub(super) fn update_pauses(
     let mut states = assigned.states();
     let watermarks = Watermarks::new(limits.buffer, states.len());
     let total = assigned.shared.gauge.load();
-    let hold = hold.or(buffer_full(&watermarks, total));
-    let requested = assigned.shared.pauses.lock().clone();
+    let full = buffer_full(&watermarks, total);
+    let is_held = hold.or(full).is_some();
+    let requested = assigned.shared.pauses.current();
     let (mut pause, mut resume) = (Vec::new(), Vec::new());
     let mut waits_for_workers = hold == Some(PauseReason::Leaving);
     for (&partition, state) in states.iter_mut() {
         let overload = update_load(state, &watermarks, total, limits.ahead);
         let reason = if state.assignment.is_none() || state.seek {
-            waits_for_workers |= state.withheld.is_some() && hold.is_none();
+            waits_for_workers |= state.withheld.is_some() && !is_held;
             Some(PauseReason::Starting)
         } else {
             let awaits_callback = state.notification.pauses().then_some(PauseReason::Starting);
-            waits_for_workers |= awaits_callback.is_some() && hold.is_none();
+            waits_for_workers |= awaits_callback.is_some() && !is_held;
+            // A paused subscription keeps its buffer full, which must not look like slow workers.
             hold.or_else(|| requested.reason(partition))
+                .or(full)
                 .or(awaits_callback)
                 .or_else(|| at_barrier(state, barrier::limit(assigned, barriers, partition)?))
                 .or_else(|| state.not_due.map(|_| PauseReason::NotDue))

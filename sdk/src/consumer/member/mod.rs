@@ -226,6 +226,7 @@ impl Member {
     }
 
     fn fetch(&mut self, directive: PollDirective) -> Result<(), EngineError> {
+        self.assigned.shared.pauses.follow_suspension();
         if self.assigned.origin.retries_of.is_some() {
             self.pool.set_urgent(directive.urgent);
             backpressure::end_due_pauses(&self.assigned, directive.urgent);
@@ -248,6 +249,7 @@ impl Member {
             self.commits.not_later_than(Instant::now());
         }
         self.regulate(directive);
+        self.pool.submit_resumed();
         self.submit_delayed(directive);
         self.submit_waiting_batches(directive);
         Ok(())
@@ -276,9 +278,9 @@ impl Member {
 
     /// Passes on the delayed messages that are due, unless the application or the operator has paused them.
     fn submit_delayed(&mut self, directive: PollDirective) {
+        let requested = self.assigned.shared.pauses.current();
         let is_paused = |partition| {
-            directive.hold == Some(PauseReason::Suspended)
-                || self.assigned.shared.pauses.lock().reason(partition).is_some()
+            directive.hold == Some(PauseReason::Suspended) || requested.reason(partition).is_some()
         };
         let due = self.pool.submit_due(is_paused);
         // Delayed messages can fill the buffer for hours, and no worker will make room.

@@ -27,7 +27,7 @@ use super::{
     history::AssignmentHistory,
     notifier::{AssignmentNotifier, Notification},
     offset_reset::report_starts,
-    pauses::Paused,
+    pauses::Pauses,
     standstill::Standstill,
     start_offset::{StartOffsetPolicy, start_offsets},
 };
@@ -59,8 +59,7 @@ pub(crate) struct SubscriptionShared {
     pub(crate) drain_limit: Duration,
     /// The commits must say that the reader has no registry.
     pub(crate) marks_commits: bool,
-    // Locked only to change or clone the set, which is nearly always empty.
-    pub(crate) pauses: Mutex<Paused>,
+    pub(crate) pauses: Arc<Pauses>,
     /// For offsets that are not committed to the broker.
     pub(crate) offset_stores: OffsetStores,
     /// The offsets at which the next clients stop, while a standalone reader reads a copy that it has missed.
@@ -83,7 +82,7 @@ impl SubscriptionShared {
             epochs: AtomicU64::new(1),
             drain_limit,
             marks_commits: false,
-            pauses: Mutex::default(),
+            pauses: Arc::default(),
             offset_stores,
             read_limits: Mutex::default(),
             tags,
@@ -516,7 +515,7 @@ impl AssignmentListener for AssignedPartitions {
         let mut withheld = self.withhold(&mut starts);
         report_starts(self, &starts);
         let hold = *self.hold.lock();
-        let paused = self.shared.pauses.lock().clone();
+        let paused = self.shared.pauses.current();
         let (mut assignments, mut pause) = (Vec::new(), Vec::new());
         for &partition in partitions {
             let assignment = starts.get(&partition).map(|start| self.open(partition, start.clone()));

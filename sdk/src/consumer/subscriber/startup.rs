@@ -11,7 +11,7 @@ use crate::consumer::{
     cutover::{ClientDriver, CloseGuard, CutoverDriver},
     group_binding::{GroupBinding, GroupClaim, SubscriptionControl},
     options::{Options, client_spec::consumer_spec, mode::Mode, ordering::Ordering},
-    partition::assigned::SubscriptionShared,
+    partition::{assigned::SubscriptionShared, pauses::Pauses},
     scheduler::{self, Sleeper},
     status::error::SubscribeError,
     subscription::Subscription,
@@ -129,6 +129,7 @@ fn prepare(
     options.mode.check(&first).map_err(invalid)?;
     let offset_stores = options.mode.offset_stores().map_err(invalid)?;
     let shared = SubscriptionShared {
+        pauses: Arc::new(Pauses::new(route.clone(), options.retries_of.clone())),
         prefetch: Arc::new(PrefetchBudget::of_buffer(options.buffer.bytes)),
         marks_commits: options.mode.is_manual_assign()
             && crate::engine::client_id::is_without_registry(&options.client_id),
@@ -171,6 +172,7 @@ fn prepare(
             Some((route, store)) => Some(DueRule::Retry(route, store)),
             None => (!options.delay.is_zero()).then_some(DueRule::Age(options.delay)),
         },
+        pauses: Arc::clone(&shared.pauses),
         runner,
         processor,
     };

@@ -140,6 +140,13 @@ impl Lanes {
         }
     }
 
+    /// Returns a copy of a lane's first slice, or `None` if the ticket is stale.
+    pub(super) fn first(&self, lane: Lane, ticket: u32) -> Option<BatchSlice> {
+        let shard = &mut *self.shard(lane.id());
+        let lane = shard.lanes.get(&lane.id()).filter(|lane| lane.has_ticket(ticket))?;
+        shard.queues.front_mut(lane.slices).cloned()
+    }
+
     /// Takes the first message of a lane without marking the lane as running. Also returns whether the lane has more
     /// messages, in which case the ticket stays valid. Returns `None` if the ticket is stale.
     pub(super) fn take_first(&self, lane: Lane, ticket: u32) -> Option<(BatchSlice, bool)> {

@@ -11,6 +11,7 @@ pub(crate) mod key_locks;
 pub(crate) mod lanes;
 pub(crate) mod limiter;
 pub(crate) mod outcome_processor;
+mod paused_entries;
 pub(crate) mod pool;
 pub(crate) mod pool_sizer;
 mod retry_scheduler;

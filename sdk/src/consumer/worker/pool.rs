@@ -25,7 +25,7 @@ use super::{
 use crate::{
     consumer::{
         options::ordering::Ordering,
-        partition::{assigned::NotDue, epoch::PartitionEpoch},
+        partition::{assigned::NotDue, epoch::PartitionEpoch, pauses::Pauses},
     },
     engine::Records,
     util::{clock::unix_ms, timeout::bounded},
@@ -46,6 +46,7 @@ pub(crate) struct PoolConfig {
     pub(crate) batch_wait: Duration,
     /// `None` if every message is due at once.
     pub(crate) due_rule: Option<DueRule>,
+    pub(crate) pauses: Arc<Pauses>,
     pub(crate) runner: Arc<dyn Runner>,
     pub(crate) processor: Arc<OutcomeProcessor>,
 }
@@ -93,7 +94,14 @@ impl Pool {
         };
         let (runner, processor) = (Arc::clone(&config.runner), Arc::clone(&config.processor));
         let pool = Self {
-            shared: PoolState::new(runner, processor, queue, lanes, config.batch_size),
+            shared: PoolState::new(
+                runner,
+                processor,
+                queue,
+                lanes,
+                Arc::clone(&config.pauses),
+                config.batch_size,
+            ),
             ordering: config.ordering,
             binds_partitions: config.ordering == Ordering::Partition && !config.work_stealing,
             batch_size: config.batch_size,
@@ -153,6 +161,12 @@ impl Pool {
             }
         }
         self.batches = batches;
+        self.queue_ready();
+    }
+
+    /// Queues the messages whose pause has ended.
+    pub(crate) fn submit_resumed(&mut self) {
+        self.ready.extend(self.shared.paused.take_resumed());
         self.queue_ready();
     }
 

@@ -13,6 +13,7 @@ use super::{
     lanes::{BatchSize, Lanes},
     limiter::Call,
     outcome_processor::{HandlerResult, NextAction, OutcomeProcessor},
+    paused_entries::paused_partition,
     stopwatch::Stopwatch,
     worker_status::{Running, WorkerStatus},
 };
@@ -22,7 +23,7 @@ use crate::consumer::{
         delivery::Delivery,
         outcome::Outcome,
     },
-    partition::epoch::RunGuard,
+    partition::{epoch::RunGuard, pauses::Pauses},
 };
 
 /// A run begins no further call after this time, so that a round of a worker's partitions stays short with
@@ -36,6 +37,7 @@ pub(super) type CallResult<T> = Result<T, Box<dyn Any + Send>>;
 /// reuses one value for all its runs.
 pub(crate) struct WorkerRun {
     processor: Arc<OutcomeProcessor>,
+    pauses: Arc<Pauses>,
     status: Arc<WorkerStatus>,
     worker: usize,
     lane: Option<Lane>,
@@ -45,7 +47,7 @@ pub(crate) struct WorkerRun {
     guard: Option<RunGuard>,
     /// The longest retry delay of the failed messages.
     retry_delay: Option<Duration>,
-    /// The part of a batch that exceeded the rate limit.
+    /// The part of a batch that is paused, or has exceeded the rate limit.
     deferred: VecDeque<BatchSlice>,
     /// When the rate limit allows the next message.
     throttled_until: Option<Instant>,
@@ -68,9 +70,15 @@ pub(super) struct Unfinished<'a> {
 }
 
 impl WorkerRun {
-    pub(super) fn new(processor: Arc<OutcomeProcessor>, status: Arc<WorkerStatus>, worker: usize) -> Self {
+    pub(super) fn new(
+        processor: Arc<OutcomeProcessor>,
+        pauses: Arc<Pauses>,
+        status: Arc<WorkerStatus>,
+        worker: usize,
+    ) -> Self {
         Self {
             processor,
+            pauses,
             status,
             worker,
             lane: None,
@@ -149,6 +157,17 @@ impl WorkerRun {
             self.processor.complete(slice.first(), guard, self.worker);
             self.advance();
         }
+    }
+
+    /// Takes back the call that [`next`](Self::next) has begun, if its message has been paused since. The
+    /// handler must not have got the message yet.
+    #[cfg(feature = "tower")]
+    pub(super) fn retract_if_paused(&mut self) -> bool {
+        let is_paused = self.count_unpaused(1) == 0;
+        if is_paused {
+            self.end_call();
+        }
+        is_paused
     }
 
     /// Moves past the first message, which is done.
@@ -285,10 +304,17 @@ impl WorkerRun {
 
     /// Returns how many of `max` messages may be handled now. `None` ends the run.
     fn permit(&mut self, max: usize) -> Option<usize> {
-        if self.slices.is_empty() {
+        let max = if self.pauses.is_any() { self.count_unpaused(max) } else { max };
+        if self.slices.is_empty() || max == 0 {
             return None;
         }
         self.processor.limiter.permits(max).inspect_err(|until| self.throttled_until = Some(*until)).ok()
+    }
+
+    /// Returns how many of the first `max` messages precede the first paused one.
+    fn count_unpaused(&self, max: usize) -> usize {
+        let is_unpaused = |message: &QueuedMessage<'_>| paused_partition(&self.pauses, *message).is_none();
+        self.messages().take(max).take_while(is_unpaused).count()
     }
 
     /// Defers all but the first `count` messages.

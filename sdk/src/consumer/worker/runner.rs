@@ -87,7 +87,9 @@ impl Worker {
             self.shared.wake(&mut self.wake);
             match next {
                 Next::Run(entry) => {
-                    if self.run.open(entry, &self.shared.lanes, self.shared.batch_size) {
+                    if let Some(entry) = self.shared.paused.admit(entry, &self.shared.lanes)
+                        && self.run.open(entry, &self.shared.lanes, self.shared.batch_size)
+                    {
                         return Step::Handle { woke_others };
                     }
                 }

@@ -72,6 +72,8 @@ where
                 () = delivery.cancelled() => None,
             };
             match ready {
+                // The service can take any time to become ready.
+                Some(_) if run.retract_if_paused() => return,
                 Some(mut state) => call_async(run, delivery, move |it| state.service.call(it)).await,
                 // The run ignores this result, because the signal was seen.
                 None => run.end(Ok((Outcome::Retry, None))),

@@ -11,15 +11,18 @@ use super::{
     batch_slice::{BatchSlice, Entry},
     lanes::{BatchSize, Lanes},
     outcome_processor::OutcomeProcessor,
+    paused_entries::PausedEntries,
     run::WorkerRun,
     runner::{Runner, Worker, WorkerWaker},
     worker_status::{ActiveCall, Running, WorkerStatus},
 };
-use crate::util::log_throttle::LogThrottle;
+use crate::{consumer::partition::pauses::Pauses, util::log_throttle::LogThrottle};
 
 pub(crate) struct PoolState {
     pub(super) queue: RunQueue<Entry>,
     pub(super) lanes: Lanes,
+    pub(super) paused: PausedEntries,
+    pauses: Arc<Pauses>,
     pub(super) batch_size: BatchSize,
     runner: Arc<dyn Runner>,
     pub(super) processor: Arc<OutcomeProcessor>,
@@ -45,11 +48,14 @@ impl PoolState {
         processor: Arc<OutcomeProcessor>,
         queue: RunQueue<Entry>,
         lanes: Lanes,
+        pauses: Arc<Pauses>,
         batch_size: BatchSize,
     ) -> Arc<Self> {
         Arc::new(Self {
             queue,
             lanes,
+            paused: PausedEntries::new(Arc::clone(&pauses)),
+            pauses,
             batch_size,
             runner,
             processor,
@@ -137,7 +143,7 @@ impl PoolState {
             }
             Arc::clone(&slots[index].status)
         };
-        let run = WorkerRun::new(Arc::clone(&self.processor), status, index);
+        let run = WorkerRun::new(Arc::clone(&self.processor), Arc::clone(&self.pauses), status, index);
         let worker = Worker { shared: Arc::clone(self), handle, run, wake: Vec::new() };
         match self.runner.start(Box::new(worker)) {
             Ok(abort) => {
@@ -153,6 +159,8 @@ impl PoolState {
 
     /// Drops the queued messages of stopped assignments and returns their number.
     pub(super) fn purge(&self) -> usize {
+        // Workers take the entries that are still paused out of the queue again.
+        self.schedule(|queue, wake| queue.put(&mut self.paused.take_all(), wake));
         let mut ready = Vec::new();
         let from_lanes = self.lanes.purge(&mut ready);
         let mut unordered = 0;

@@ -65,6 +65,7 @@ impl TestPool {
             batch_size: BatchSize::One,
             batch_wait: Duration::ZERO,
             due_rule: None,
+            pauses: Arc::default(),
             runner,
             processor: Arc::new(OutcomeProcessor::new(
                 policy,

@@ -74,7 +74,10 @@ impl InFlight {
         loop {
             let next = worker.shared.queue.next(&mut worker.handle, now, &mut worker.wake);
             let pulled = match next {
-                Next::Run(entry) => Message::take(worker, entry).and_then(Self::lock_and_begin),
+                Next::Run(entry) => {
+                    let entry = worker.shared.paused.admit(entry, &worker.shared.lanes);
+                    entry.and_then(|entry| Message::take(worker, entry)).and_then(Self::lock_and_begin)
+                }
                 Next::Sleep(until) => Some(Pulled::Nothing { until }),
                 Next::End => Some(Pulled::End),
             };
@@ -98,7 +101,9 @@ impl InFlight {
 
     /// Returns `None` if the message is not for the application.
     fn begin(message: Message, keys: Vec<KeyGuard>) -> Option<Self> {
-        if message.slice.has_dead_letter() {
+        // A pause can begin while the message waits for its key.
+        let is_paused = !keys.is_empty() && message.pool.paused.holds_back(message.slice.first());
+        if is_paused || message.slice.has_dead_letter() {
             message.reschedule(None, None);
             return None;
         }
