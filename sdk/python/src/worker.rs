@@ -101,6 +101,13 @@ impl Worker {
         }
     }
 
+    /// Returns whether the task must cancel its current call. Otherwise it is woken when that changes.
+    fn must_cancel(&self, py: Python<'_>) -> PyResult<bool> {
+        let mut state = self.0.get().or_raise(py)?.lock();
+        let State { worker: Some(worker), task: Some(waker) } = &mut *state else { return Ok(false) };
+        Ok(worker.poll_cancelled(waker))
+    }
+
     /// Returns the time limit of a call in seconds.
     fn timeout(&self, py: Python<'_>) -> PyResult<Option<f64>> {
         let state = self.0.get().or_raise(py)?.lock();

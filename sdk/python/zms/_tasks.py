@@ -69,7 +69,13 @@ class Tasks:
         task = asyncio.current_task()
         assert task is not None
         woken = asyncio.Event()
-        worker.wake_through(self._events.native, lambda *_: woken.set())
+        release = _Release(task, worker)
+
+        def wake(*_: object) -> None:
+            woken.set()
+            release.check()
+
+        worker.wake_through(self._events.native, wake)
         timeout = worker.timeout()
         failure = None
         calls = 0
@@ -86,11 +92,14 @@ class Tasks:
             try:
                 call = _tracing.call_traced_async if _tracing.is_enabled() else call_async
                 if (rest := _start_in(self._context.copy(), call(handler, work))) is not None:
+                    release.watch()
                     await rest
             except KeyboardInterrupt, SystemExit, GeneratorExit, NotRun:
                 raise
             except asyncio.CancelledError as error:
-                if limit is not None and limit.has_expired:
+                if release.has_cancelled:
+                    failure = "retry", "the call was cancelled", 0.0
+                elif limit is not None and limit.has_expired:
                     failure = to_native(TimeoutError().with_traceback(error.__traceback__), work)
                 elif task.cancelling():
                     raise
@@ -99,14 +108,37 @@ class Tasks:
             except BaseException as error:
                 failure = to_native(error, work)
             finally:
+                release.reset()
                 if limit is not None:
                     limit.timer.cancel()
-            # The time limit leaves a count.
+            # The time limit and the release leave a count.
             while task.cancelling():
                 task.uncancel()
             calls += 1
             if calls % _CALLS_PER_TURN == 0:
                 await asyncio.sleep(0)
+
+
+class _Release:
+    """Cancels a task's call when the member cannot keep its partition any longer."""
+
+    def __init__(self, task: asyncio.Task[Any], worker: _native.Worker) -> None:
+        self.has_cancelled = False
+        self._is_watching = False
+        self._task = task
+        self._worker = worker
+
+    def watch(self) -> None:
+        self._is_watching = True
+        self.check()
+
+    def check(self) -> None:
+        if self._is_watching and not self.has_cancelled and self._worker.must_cancel():
+            self.has_cancelled = True
+            self._task.cancel()
+
+    def reset(self) -> None:
+        self.has_cancelled = self._is_watching = False
 
 
 class _Limit:

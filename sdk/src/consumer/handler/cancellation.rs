@@ -4,7 +4,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -20,6 +20,9 @@ pub(crate) struct Cancellation {
     token: CancellationToken,
     /// Cancelled when the subscription is about to stop waiting for the handlers.
     expiry: CancellationToken,
+    /// Cancelled when the member must let go of the partition. Workers then end the calls that they can.
+    abort: CancellationToken,
+    has_ended_calls: AtomicBool,
     /// The offsets of the deliveries through which a handler has seen the signal.
     seen: Mutex<BTreeSet<i64>>,
 }
@@ -28,7 +31,14 @@ impl Default for Cancellation {
     fn default() -> Self {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        Self { id, token: CancellationToken::new(), expiry: CancellationToken::new(), seen: Mutex::default() }
+        Self {
+            id,
+            token: CancellationToken::new(),
+            expiry: CancellationToken::new(),
+            abort: CancellationToken::new(),
+            has_ended_calls: AtomicBool::new(false),
+            seen: Mutex::default(),
+        }
     }
 }
 
@@ -39,6 +49,26 @@ impl Cancellation {
 
     pub(crate) fn expire(&self) {
         self.expiry.cancel();
+    }
+
+    pub(crate) fn abort(&self) {
+        self.expire();
+        self.abort.cancel();
+    }
+
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.abort.is_cancelled()
+    }
+
+    /// Completes when the call for the message at `offset` must be cancelled. Its result is then ignored.
+    pub(crate) async fn aborted(&self, offset: i64) {
+        self.abort.cancelled().await;
+        self.seen.lock().insert(offset);
+        self.has_ended_calls.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn has_ended_calls(&self) -> bool {
+        self.has_ended_calls.load(Ordering::Relaxed)
     }
 
     /// Returns `true` if the handler of this message has seen the signal, and may therefore have stopped halfway.
@@ -54,7 +84,9 @@ impl Delivery {
     /// Once a handler has seen the signal, here or through [`is_cancelled`](Self::is_cancelled), its result is ignored.
     /// The message is not committed, dead-lettered or counted as failed, and the partition's next owner handles it.
     /// The handler can therefore return anything. One that does not look at the signal can finish within the
-    /// drain limit or the shutdown's deadline, and its result counts. A migration's drain cancels no handler.
+    /// [drain limit](crate::Subscriber::drain_limit) or the shutdown's deadline, and its result counts. After
+    /// that, or as soon as the partition is lost, the future of an async handler is dropped. A migration's drain
+    /// cancels no handler.
     ///
     /// This method is cancel safe.
     pub fn cancelled(&self) -> impl Future<Output = ()> + Send + use<> {

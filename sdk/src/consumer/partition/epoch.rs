@@ -5,7 +5,7 @@ use std::{
     ops::RangeInclusive,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicI64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed},
     },
     task::Waker,
     time::{Duration, Instant},
@@ -49,6 +49,10 @@ pub(crate) struct PartitionEpoch {
     /// Counts the runs in progress and rejects new ones after [`stop`](Self::stop). A run enters the gate before it
     /// calls a handler, so a thread that stops the epoch and then sees no run knows that none will start.
     runs: TopicGate,
+    /// The runs that only wait for the acknowledgement of a dead letter or a retry.
+    publishing: AtomicUsize,
+    /// Set once the member has let go of the partition.
+    is_released: AtomicBool,
     /// Signalled when a run ends after the stop.
     run_ended: Condvar,
     /// Tells running handlers of the stop.
@@ -108,6 +112,8 @@ impl PartitionEpoch {
                 awaited: None,
             }),
             runs,
+            publishing: AtomicUsize::new(0),
+            is_released: AtomicBool::new(false),
             run_ended: Condvar::new(),
             cancellation: Arc::default(),
             end: AtomicI64::new(-1),
@@ -175,12 +181,17 @@ impl PartitionEpoch {
 
     /// Starts a run, unless the epoch is stopped.
     pub(crate) fn begin(self: &Arc<Self>) -> Option<RunGuard> {
-        self.runs.enter().then(|| RunGuard(Arc::clone(self)))
+        self.runs.enter().then(|| RunGuard { epoch: Arc::clone(self), is_publishing: false })
     }
 
     /// Returns the number of runs in progress.
     pub(crate) fn running(&self) -> usize {
         self.runs.in_flight()
+    }
+
+    /// Returns the number of runs that may be inside the handler.
+    pub(crate) fn calls(&self) -> usize {
+        self.running().saturating_sub(self.publishing.load(Relaxed))
     }
 
     pub(crate) fn set_failing(&self, failing: FailingRecord) {
@@ -214,6 +225,30 @@ impl PartitionEpoch {
     /// Tells the running handlers of a stopped epoch that their time is nearly over.
     pub(crate) fn expire(&self) {
         self.cancellation.expire();
+    }
+
+    /// Cancels the running calls of a stopped epoch, as far as they can be cancelled.
+    pub(crate) fn abort(&self) {
+        self.cancellation.abort();
+    }
+
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.cancellation.is_aborted()
+    }
+
+    /// Completes when the call for the message at `offset` must be cancelled.
+    pub(crate) async fn aborted(&self, offset: i64) {
+        self.cancellation.aborted(offset).await;
+    }
+
+    /// Returns `true` if [`abort`](Self::abort) has ended a call.
+    pub(crate) fn has_cancelled_calls(&self) -> bool {
+        self.cancellation.has_ended_calls()
+    }
+
+    /// Returns `false` if the partition was released already.
+    pub(crate) fn mark_released(&self) -> bool {
+        !self.is_released.swap(true, Relaxed)
     }
 
     /// Waits for running handlers after [`stop`](Self::stop). Returns `false` if `deadline` passes first.
@@ -258,12 +293,22 @@ pub(super) fn drain(epochs: &[Arc<PartitionEpoch>], deadline: Instant) -> Vec<i3
 }
 
 /// Counts a worker's run as in progress until it is dropped, which includes the cancellation of its task.
-pub(crate) struct RunGuard(Arc<PartitionEpoch>);
+pub(crate) struct RunGuard {
+    epoch: Arc<PartitionEpoch>,
+    is_publishing: bool,
+}
 
 impl RunGuard {
+    /// Notes that the run has left the handler, and waits for a dead letter or a retry to be stored.
+    pub(crate) fn begin_publishing(&mut self) {
+        if !std::mem::replace(&mut self.is_publishing, true) {
+            self.epoch.publishing.fetch_add(1, Relaxed);
+        }
+    }
+
     /// Marks a message as done.
     pub(crate) fn complete(&self, offset: i64) -> Completed {
-        let mut progress = self.0.progress();
+        let mut progress = self.epoch.progress();
         progress.failing.take_if(|failing| failing.offset == offset);
         progress.first_failing.take_if(|failing| failing.offset == offset);
         if !progress.blocked.is_empty() {
@@ -274,25 +319,29 @@ impl RunGuard {
 
     /// Returns `true` if the run must not start another handler call.
     pub(crate) fn is_stopped(&self) -> bool {
-        self.0.is_stopped()
+        self.epoch.is_stopped()
     }
 
     /// Returns `true` if the handler of one of these messages has seen the cancellation signal.
     pub(crate) fn was_cancelled(&self, offsets: impl IntoIterator<Item = i64>) -> bool {
-        self.is_stopped() && offsets.into_iter().any(|offset| self.0.cancellation.was_seen(offset))
+        self.is_stopped() && offsets.into_iter().any(|offset| self.epoch.cancellation.was_seen(offset))
     }
 }
 
 impl Drop for RunGuard {
     fn drop(&mut self) {
-        if self.0.is_awaited.load(Relaxed) {
-            self.0.report_position();
+        if self.epoch.is_awaited.load(Relaxed) {
+            self.epoch.report_position();
         }
-        if self.0.runs.leave() {
+        let is_stopped = self.epoch.runs.leave();
+        if self.is_publishing {
+            self.epoch.publishing.fetch_sub(1, Relaxed);
+        }
+        if is_stopped {
             // `drained_by` checks the count under this lock. Taking it here keeps the signal from arriving between that
             // check and the wait.
-            drop(self.0.progress());
-            self.0.run_ended.notify_all();
+            drop(self.epoch.progress());
+            self.epoch.run_ended.notify_all();
         }
     }
 }

@@ -7,7 +7,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use futures_util::{FutureExt, future::BoxFuture, task::AtomicWaker};
+use futures_util::{
+    FutureExt,
+    future::{BoxFuture, MaybeDone, maybe_done},
+    task::AtomicWaker,
+};
 use tokio::{sync::mpsc, task::AbortHandle};
 
 use super::{
@@ -33,7 +37,14 @@ impl<F: Fn(ExternalWorker) + Send + Sync> Runner for External<F> {
         let waker = Arc::new(AtomicWaker::new());
         worker.shared.set_waker(worker.handle.index(), WorkerWaker::Stream(Arc::clone(&waker)));
         let losses = self.losses.clone();
-        (self.start_worker)(ExternalWorker { worker, waker, state: State::Idle, call_began: None, losses });
+        (self.start_worker)(ExternalWorker {
+            worker,
+            waker,
+            state: State::Idle,
+            call_began: None,
+            abort: None,
+            losses,
+        });
         Ok(None)
     }
 }
@@ -47,6 +58,8 @@ pub struct ExternalWorker {
     state: State,
     /// When the current call began, if calls have a time limit.
     call_began: Option<Instant>,
+    /// Completes when the current call must be cancelled. It exists once the caller has asked for that.
+    abort: Option<MaybeDone<BoxFuture<'static, ()>>>,
     losses: mpsc::Sender<String>,
 }
 
@@ -80,6 +93,7 @@ impl ExternalWorker {
     pub fn next(&mut self, mut result: (Outcome, Option<String>), waker: &Waker) -> Work {
         let takes_batches = matches!(self.worker.shared.batch_size, BatchSize::UpTo(_));
         if matches!(self.state, State::Running { is_in_call: true, .. }) {
+            self.abort = None;
             if let Some(began) = self.call_began.take() {
                 result = self.worker.run.check_timeout(began.elapsed(), result);
             }
@@ -126,6 +140,18 @@ impl ExternalWorker {
                 State::Ended => return Work::End,
             }
         }
+    }
+
+    /// Returns `true` if the caller must cancel the current call, because the member cannot keep its partition
+    /// any longer. The call's result is then ignored. Otherwise `waker` is woken when that changes.
+    pub fn poll_cancelled(&mut self, waker: &Waker) -> bool {
+        let is_in_call = matches!(self.state, State::Running { is_in_call: true, .. });
+        let Some(message) = self.worker.run.current().filter(|_| is_in_call) else { return false };
+        let abort = self.abort.get_or_insert_with(|| {
+            let (epoch, offset) = (Arc::clone(message.assignment()), message.offset());
+            maybe_done(async move { epoch.aborted(offset).await }.boxed())
+        });
+        abort.poll_unpin(&mut Context::from_waker(waker)).is_ready()
     }
 
     /// Returns the time limit of a call. The caller interrupts the handler if it can, and the worker counts

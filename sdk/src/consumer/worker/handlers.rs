@@ -1,17 +1,17 @@
 //! Calls the four kinds of handler: blocking or async, per message or per batch.
 
 use std::{
-    future::Future,
+    future::{Future, pending},
     panic::{AssertUnwindSafe, catch_unwind},
     pin::{Pin, pin},
     slice::from_ref,
-    time::Duration,
 };
 
 use futures_util::FutureExt;
 
 use super::{
-    outcome_processor::HandlerResult,
+    batch_slice::QueuedMessage,
+    outcome_processor::{HandlerResult, OutcomeProcessor},
     run::{CallResult, WorkerRun},
 };
 use crate::{
@@ -134,28 +134,41 @@ pub(super) async fn call_async<F>(
     F: Future<Output: IntoOutcome + 'static>,
 {
     let trace = ProcessSpan::begin(from_ref(&delivery), traced);
-    let processor = run.processor();
+    let (processor, message) = (run.processor(), run.current());
     // The handler can panic before it returns a future, so it is called inside the async block.
     let call = async {
         let call = pin!(handler(delivery));
-        match processor.timeout {
-            None => unless_done(call.await.into_outcome_with_causes()),
-            // Boxed, or the timer would enlarge the future that every call moves.
-            Some(timeout) => unless_done(match Box::pin(tokio::time::timeout(timeout, call)).await {
-                Ok(outcome) => outcome.into_outcome_with_causes(),
-                Err(_) => processor.timed_out(),
-            }),
+        match until_interrupted(call, processor, message).await {
+            Ok(outcome) => unless_done(outcome.into_outcome_with_causes()),
+            Err(interruption) => Some(interruption),
         }
     };
     let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
     end_call(run, trace, ended);
 }
 
-/// Returns `None` if `timeout` passes first.
-async fn within<F: Future>(timeout: Option<Duration>, call: Pin<&mut F>) -> Option<F::Output> {
-    match timeout {
-        None => Some(call.await),
-        Some(timeout) => tokio::time::timeout(timeout, call).await.ok(),
+/// Awaits a call until its timeout, or until the member must let go of the partition of `message`.
+async fn until_interrupted<F: Future>(
+    call: Pin<&mut F>,
+    processor: &OutcomeProcessor,
+    message: Option<QueuedMessage<'_>>,
+) -> Result<F::Output, Box<HandlerResult>> {
+    let deadline = processor.timeout.map(|timeout| tokio::time::Instant::now() + timeout);
+    // These blocks do nothing until they are polled, so a call that ends at once pays for neither.
+    let timed_out = async {
+        let Some(deadline) = deadline else { return pending().await };
+        // Boxed, or the timer would enlarge the future that every call moves.
+        Box::pin(tokio::time::sleep_until(deadline)).await;
+    };
+    let aborted = async {
+        let Some(message) = message else { return pending().await };
+        message.assignment().aborted(message.offset()).await;
+    };
+    tokio::select! {
+        biased;
+        output = call => Ok(output),
+        () = aborted => Err(Box::new((Outcome::Retry, Some("the call was cancelled".to_owned())))),
+        () = timed_out => Err(Box::new(processor.timed_out())),
     }
 }
 
@@ -168,14 +181,13 @@ where
     async fn handle(&self, run: &mut WorkerRun) {
         if let Some(batch) = run.batch() {
             let trace = ProcessSpan::begin(batch.as_slice(), traced);
-            let processor = run.processor();
+            let (processor, message) = (run.processor(), run.current());
             let call = async {
                 let call = pin!((self.0)(batch));
-                if let Some(outcomes) = within(processor.timeout, call).await {
-                    return outcomes.into_outcomes_with_causes();
+                match until_interrupted(call, processor, message).await {
+                    Ok(outcomes) => outcomes.into_outcomes_with_causes(),
+                    Err(interruption) => Outcomes::Same(interruption.0, interruption.1),
                 }
-                let (outcome, reason) = processor.timed_out();
-                Outcomes::Same(outcome, reason)
             };
             let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
             trace.end(|| failure(&ended, Outcomes::worst));

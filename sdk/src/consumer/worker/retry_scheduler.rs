@@ -165,7 +165,8 @@ struct InFlightDeadLetter {
 }
 
 impl InFlightDeadLetter {
-    fn publish(self, pool: &Arc<PoolState>) {
+    fn publish(mut self, pool: &Arc<PoolState>) {
+        self.guard.begin_publishing();
         let delivery = self.message.first().delivery();
         let PendingDeadLetter { reason, failures, retry } = PendingDeadLetter::clone(&self.dead_letter);
         let attempt = DeadLetterAttempt { delivery: &delivery, reason: &reason, failures, retry };

@@ -264,6 +264,12 @@ impl WorkerRun {
         &self.processor
     }
 
+    /// Returns the first message of the call that has begun.
+    #[inline]
+    pub(super) fn current(&self) -> Option<QueuedMessage<'_>> {
+        self.slices.front().map(BatchSlice::first)
+    }
+
     /// Calls a blocking handler, which cannot be interrupted, and reports the call if it has exceeded the timeout.
     pub(super) fn call_blocking<T>(&self, call: impl FnOnce() -> T) -> T {
         let began = self.processor.timeout.map(|timeout| (Instant::now(), timeout));
