@@ -1,10 +1,19 @@
 //! The consumer client of an engine.
 
-use std::{sync::Arc, task::Waker, time::Duration};
+use std::{
+    sync::Arc,
+    task::{Poll, Waker},
+    time::Duration,
+};
 
 use zms_core::consumer::{backpressure::PollSize, commit_metadata::TopicId};
 
-use super::{failure::EngineError, prefetch_budget::PrefetchBudget, records::Records};
+use super::{
+    failure::EngineError,
+    ownership::{AssignmentFaults, OwnershipDeadline},
+    prefetch_budget::PrefetchBudget,
+    records::Records,
+};
 
 /// The committed offset of a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -150,6 +159,12 @@ pub trait ConsumerControl {
     ) -> Result<Option<i64>, EngineError> {
         Ok(None)
     }
+
+    /// Returns the deadline of a partition that is just being assigned, if the member can lose it unawares.
+    #[doc(hidden)]
+    fn ownership_deadline(&self, _partition: i32) -> Option<Arc<OwnershipDeadline>> {
+        None
+    }
 }
 
 /// A consumer of one topic on one cluster, as a group member or with manual assignment. Used by one thread at a time, which
@@ -224,6 +239,13 @@ pub trait ConsumerClient: ConsumerControl + Send {
     /// [`EngineError`] if no broker responds.
     fn refresh_partitions(&mut self, _timeout: Duration) -> Result<(), EngineError> {
         Ok(())
+    }
+
+    /// Asks the brokers for the group's assignment, or returns their response to an earlier call. Does not
+    /// block. The result is `None` during a rebalance, and from brokers that cannot describe the group.
+    #[doc(hidden)]
+    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+        Poll::Ready(Ok(None))
     }
 
     /// A partition's high watermark, if known. The client should keep it current while it does not fetch the

@@ -22,6 +22,7 @@ pub(crate) mod inspect;
 pub(crate) mod linger;
 pub(crate) mod migration;
 mod open;
+mod ownership;
 mod partitioner;
 pub(crate) mod placeholder_member;
 pub(crate) mod prefetch_budget;
@@ -38,6 +39,8 @@ pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicI
 pub(crate) use self::block::{BlockRecords, OversizedBatch, PackedRecords, RecordBlock, StagedBlock};
 #[doc(hidden)]
 pub use self::compat::{moving, port};
+#[doc(hidden)]
+pub use self::ownership::{AssignmentFaults, OwnershipDeadline};
 pub(crate) use self::producer::Connections;
 #[cfg(all(test, feature = "testing"))]
 pub(crate) use self::records::OwnRecord;

@@ -11,7 +11,10 @@ use super::{
     retry_queue::FIRST_RETRY_PARTITION,
 };
 use crate::{
-    engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
+    engine::{
+        CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, OwnershipDeadline, Start,
+        TopicMetadata,
+    },
     rocketmq::{
         broker::{Broker, Pull},
         error::failure,
@@ -101,6 +104,10 @@ impl RocketMqConsumer {
 }
 
 impl ConsumerControl for RocketMqConsumer {
+    fn ownership_deadline(&self, partition: i32) -> Option<Arc<OwnershipDeadline>> {
+        self.lease(partition).map(|lease| Arc::clone(&lease.deadline))
+    }
+
     fn pause(&self, partitions: &[i32]) {
         self.set_paused(partitions, true);
     }

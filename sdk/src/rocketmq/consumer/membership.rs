@@ -39,6 +39,8 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The wait for a lock after which the member logs it.
 const SLOW_HANDOVER: Duration = Duration::from_secs(10);
+/// The wait for a lock after which the member reports an error. That of a crashed member has expired by then.
+const STUCK_HANDOVER: Duration = Duration::from_secs(70);
 
 /// Queues by partition.
 type Share = BTreeMap<i32, TopicQueue>;
@@ -53,7 +55,9 @@ struct Member {
     /// Another topic of the group, and the members of other clients at the time when it was seen.
     foreign_topic: Option<(String, Vec<String>)>,
     share: Share,
+    /// Since when the member has lacked locks of its share, and whether it has logged that.
     waiting_since: Option<Instant>,
+    has_logged_wait: bool,
 }
 
 /// Runs until the consumer is closed, and then leaves the group.
@@ -67,6 +71,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         foreign_topic: None,
         share: Share::new(),
         waiting_since: None,
+        has_logged_wait: false,
     };
     let mut attempts = 0_u32;
     // A request for locks is not cancelled, because its result would be unknown.
@@ -369,16 +374,25 @@ impl Member {
         let leases = self.shared.leases.lock();
         let missing = self.share.keys().filter(|it| leases.get(it).is_none_or(|lease| !lease.is_valid()));
         let partitions: Vec<_> = missing.collect();
-        self.waiting_since =
-            (!partitions.is_empty()).then(|| self.waiting_since.unwrap_or_else(Instant::now));
-        if self.waiting_since.take_if(|since| since.elapsed() >= SLOW_HANDOVER).is_some() {
+        drop(leases);
+        if partitions.is_empty() {
+            (self.waiting_since, self.has_logged_wait) = (None, false);
+            return true;
+        }
+        let waited = self.waiting_since.get_or_insert_with(Instant::now).elapsed();
+        if waited >= SLOW_HANDOVER && !std::mem::replace(&mut self.has_logged_wait, true) {
             info!(
                 group = self.shared.group,
                 ?partitions,
                 "waiting for locks; those of a crashed member expire after 60 s"
             );
         }
-        partitions.is_empty()
+        if waited >= STUCK_HANDOVER {
+            let reason =
+                format!("the member cannot lock its partitions {partitions:?}, so they may have no owner");
+            self.shared.report(failure(FailureKind::Other, reason));
+        }
+        false
     }
 
     /// Unlocks first, so that the members that the broker notifies can take over at once.
