@@ -107,6 +107,27 @@ pub(super) fn fatal(code: ErrorCode, text: &str) -> EngineError {
     EngineError { kind, reason: format!("{code}: {text}") }
 }
 
+/// Converts the cause of a member's fatal error, and explains the refusals under `group.protocol=consumer`.
+pub(super) fn fatal_in_group(code: ErrorCode, text: &str) -> EngineError {
+    let error = fatal(code, text);
+    let explanation = match code.known() {
+        // librdkafka drops the broker's message, which names the obstacle.
+        Some(Code::GroupIdNotFound) => {
+            "the group has members with the classic protocol, and the brokers cannot switch it to \
+             group.protocol=consumer while those use the assignor cooperative-sticky, or if \
+             group.consumer.migration.policy forbids it; stop all of those members before you start the new \
+             ones, or switch the running members with `zmsctl group set <group> --consumer \
+             group.protocol=consumer`"
+        }
+        Some(Code::UnreleasedInstanceId) => {
+            "another member has this instance id; this one joins when that member has stopped or its session \
+             has expired"
+        }
+        _ => return error,
+    };
+    failure(error.kind, with_details(explanation, &error.reason))
+}
+
 /// An error event or a failed request, with librdkafka's description.
 pub(super) fn from_client_error(error: &ClientError) -> EngineError {
     let kind = if error.is_fatal { FailureKind::Fatal } else { kind_of(error.code) };

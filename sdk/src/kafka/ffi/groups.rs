@@ -14,6 +14,8 @@ use super::{
 };
 use crate::engine::{GroupDescription, GroupMember, client_id};
 
+const DESCRIBE: sys::rd_kafka_admin_op_t = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS;
+
 /// The live members of a group of either protocol, with their partitions of `topic`. A missing group has none.
 /// Members that consume only another topic are left out.
 pub(crate) fn describe_group(
@@ -46,6 +48,24 @@ pub(crate) fn describe_protocol(
     })
 }
 
+/// Like [`describe_group`], but returns `None` unless the group is stable, and asks the broker `coordinator`.
+/// That avoids librdkafka's lookup, whose faults would make it necessary to replace the client.
+pub(crate) fn describe_stable_group(
+    client: &Client<impl ClientContext>,
+    coordinator: i32,
+    group: &str,
+    topic: &str,
+    timeout: Duration,
+) -> Result<Option<Vec<GroupMember>>, ErrorCode> {
+    use sys::rd_kafka_consumer_group_state_t::RD_KAFKA_CONSUMER_GROUP_STATE_STABLE as STABLE;
+    let options = Options::new(client, DESCRIBE, timeout);
+    options.set_broker(Some(coordinator))?;
+    // SAFETY: the description is alive during the closure. librdkafka sets the state itself.
+    request_description(client, group, &options, timeout, |group| unsafe {
+        (sys::rd_kafka_ConsumerGroupDescription_state(group) == STABLE).then(|| members(group, Some(topic)))
+    })
+}
+
 /// Passes a group's description to `read`. Returns the default value for a missing group.
 pub(super) fn with_description<T: Default>(
     client: &Client<impl ClientContext>,
@@ -53,10 +73,18 @@ pub(super) fn with_description<T: Default>(
     timeout: Duration,
     read: impl FnOnce(*const sys::rd_kafka_ConsumerGroupDescription_t) -> T,
 ) -> Result<T, ErrorCode> {
+    request_description(client, group, &Options::for_coordinator(client, DESCRIBE), timeout, read)
+}
+
+fn request_description<T: Default>(
+    client: &Client<impl ClientContext>,
+    group: &str,
+    options: &Options,
+    timeout: Duration,
+    read: impl FnOnce(*const sys::rd_kafka_ConsumerGroupDescription_t) -> T,
+) -> Result<T, ErrorCode> {
     let group = CString::new(group).map_err(|_| ErrorCode::INVALID_GROUP_ID)?;
     let queue = Queue::new(client);
-    let request = sys::rd_kafka_admin_op_t::RD_KAFKA_ADMIN_OP_DESCRIBECONSUMERGROUPS;
-    let options = Options::for_coordinator(client, request);
     let mut groups = [group.as_ptr()];
     // SAFETY: everything is alive through the call, which copies what it is given.
     unsafe {
@@ -83,6 +111,20 @@ pub(crate) fn is_member(client: &Client<impl ClientContext>) -> bool {
         let has_one = !id.is_null() && *id != 0;
         sys::rd_kafka_mem_free(client.native_ptr(), id.cast());
         has_one
+    }
+}
+
+/// Returns whether a coordinator has given the client a member epoch, under the group protocol `consumer`.
+pub(crate) fn has_member_epoch(client: &Client<impl ClientContext>) -> bool {
+    // SAFETY: the client is alive. The metadata is null or ours, and is destroyed once.
+    unsafe {
+        let metadata = sys::rd_kafka_consumer_group_metadata(client.native_ptr());
+        if metadata.is_null() {
+            return false;
+        }
+        let epoch = sys::rd_kafka_consumer_group_metadata_generation_id(metadata);
+        sys::rd_kafka_consumer_group_metadata_destroy(metadata);
+        epoch > 0
     }
 }
 

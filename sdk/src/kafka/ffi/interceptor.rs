@@ -67,6 +67,7 @@ impl ApiKey {
     pub(crate) const SYNC_GROUP: Self = Self(14);
     pub(crate) const API_VERSIONS: Self = Self(18);
     pub(crate) const INIT_PRODUCER_ID: Self = Self(22);
+    pub(crate) const CONSUMER_GROUP_HEARTBEAT: Self = Self(68);
 }
 
 pub(crate) struct Response<'a> {

@@ -33,6 +33,19 @@ pub(crate) fn entries(list: &TopicPartitionList) -> Vec<ListEntry> {
     unsafe { raw_entries(list.ptr()) }
 }
 
+/// Removes the entries of all topics but `topic`, and returns the name of one such topic.
+pub(crate) fn remove_other_topics(list: &mut TopicPartitionList, topic: &str) -> Option<String> {
+    // SAFETY: the list is alive and borrowed, and each element belongs to it.
+    let names: Vec<_> = unsafe { elements(list.ptr()).map(|element| text((*element).topic)).collect() };
+    let mut removed = None;
+    for (index, name) in names.into_iter().enumerate().rev().filter(|(_, name)| name != topic) {
+        // SAFETY: the list is alive and borrowed exclusively. A removal moves only later elements.
+        unsafe { sys::rd_kafka_topic_partition_list_del_by_idx(list.ptr(), index.try_into().ok()?) };
+        removed = Some(name);
+    }
+    removed
+}
+
 /// Gives each entry the leader epoch that `epoch_of` returns for its partition and offset.
 pub(crate) fn set_leader_epochs(list: &mut TopicPartitionList, epoch_of: impl Fn(i32, i64) -> Option<i32>) {
     // SAFETY: the list is alive and borrowed exclusively, and each element belongs to it.

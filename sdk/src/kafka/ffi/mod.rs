@@ -47,7 +47,10 @@
 //! - `admin/group_requests.rs` has a client with a `group.id`, and replaces it after an outage. Remove it
 //!   when librdkafka needs no such id and clears its coordinator cache. Test: `coordinator_lookup`.
 //! - `consumer/session.rs` rejoins before the session expires. Remove it when librdkafka keeps its member id
-//!   through an outage. Its own tests check the steps.
+//!   through an outage, and has a session timer for the group protocol `consumer`. Its own tests check the
+//!   steps.
+//! - `consumer/empty_assignment.rs` reports a join without partitions. Remove it when librdkafka does so with
+//!   the group protocol `consumer`. Test: `assignments` in the target `servers`.
 //! - `consumer/leave_group.rs` unsubscribes before a close. Remove it when a close always sends `LeaveGroup`.
 //!   Test: `member_closed_while_joining_does_not_stall_the_group` in the target `servers`.
 //! - `consumer/backlog_reader.rs` and `ffi/fetch_gate.rs` fetch a backlog in turns. Remove them when a
@@ -131,13 +134,13 @@ pub(super) use self::{
     fence_acls::FenceAcl,
     fetch_gate::FetchGate,
     group_offsets::{alter_group_offsets, fetch_group_offsets},
-    groups::{describe_group, describe_protocol, is_member},
+    groups::{describe_group, describe_protocol, describe_stable_group, has_member_epoch, is_member},
     handle::Client,
     interceptor::{ApiKey, EarlyReport, Interceptor, Response},
     inventory::{group_names, inspect_group, protocol_types},
     list::{
-        End, ListEntry, LogEnds, entries, fetchable_ends, position, request_log_ends, set_leader_epochs,
-        watermarks,
+        End, ListEntry, LogEnds, entries, fetchable_ends, position, remove_other_topics, request_log_ends,
+        set_leader_epochs, watermarks,
     },
     metadata::{
         Overviews, PartitionMetadata, Placements, TopicOverview, broker_ids, footprint, partition_counts,
