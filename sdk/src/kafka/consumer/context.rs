@@ -34,7 +34,11 @@ pub(super) struct ConsumerContext {
     pub(super) prefetch: Mutex<Prefetch>,
     /// A rebalance has happened since the last poll.
     pub(super) rebalanced: AtomicBool,
-    /// `None` for a member whose id librdkafka keeps by itself.
+    /// The listener has had no assignment yet, or has lost all partitions since its last one.
+    pub(super) awaits_assignment: AtomicBool,
+    /// The group has assigned partitions of another topic to this member.
+    pub(super) has_other_topic: AtomicBool,
+    /// `None` for a client that joins no group.
     pub(super) session: Option<Arc<Session>>,
     /// Any new assignment is about to be revoked.
     pub(super) closing: AtomicBool,
@@ -51,19 +55,21 @@ impl ConsumerContext {
         fetch_size: usize,
         listener: Arc<dyn AssignmentListener>,
     ) -> Self {
-        let keeps_membership = spec.properties.iter().any(|(name, value)| {
-            name == "group.instance.id" || name == "group.protocol" && value.eq_ignore_ascii_case("consumer")
-        });
-        let leaves_on_close = spec.membership == Membership::Group && !keeps_membership;
+        let is_in_group = spec.membership == Membership::Group;
+        let session = is_in_group.then(|| Session::new(&readers.settings)).flatten();
+        let is_static = readers.settings.get("group.instance.id").is_some();
+        let leaves_on_close = session.as_ref().is_some_and(|session| !session.broker_assigns && !is_static);
         let account = PrefetchAccount::new(listener.prefetch_budget());
         Self {
             topic: spec.topic.to_string(),
             log: Arc::clone(&readers.log),
             poll_waker: Arc::clone(&readers.poll_waker),
             rebalanced: AtomicBool::new(false),
-            session: Session::new(&readers.settings).filter(|_| leaves_on_close).map(Arc::new),
+            awaits_assignment: AtomicBool::new(true),
+            has_other_topic: AtomicBool::new(false),
+            session: session.map(Arc::new),
             closing: AtomicBool::new(false),
-            is_in_group: spec.membership == Membership::Group,
+            is_in_group,
             leaves_on_close,
             prefetch: Mutex::new(Prefetch::new(account, readers, fetch_size)),
             listener,
@@ -102,6 +108,24 @@ impl ConsumerContext {
         }
     }
 
+    /// Tells the listener that the member has joined its group without getting a partition.
+    pub(super) fn report_empty_assignment(&self, consumer: &Consumer<Self>) {
+        self.awaits_assignment.store(false, Ordering::Relaxed);
+        self.prepare_assignment(consumer, &mut TopicPartitionList::new(), &[]);
+    }
+
+    /// Removes the partitions of other topics from `list`, so that librdkafka never fetches them. A static member
+    /// that restarts with another topic gets its previous assignment back, without a rebalance.
+    fn refuse_other_topics(&self, event: Rebalance, list: &mut TopicPartitionList) {
+        let Some(other) = ffi::remove_other_topics(list, &self.topic) else { return };
+        self.has_other_topic.store(event == Rebalance::Assign, Ordering::Relaxed);
+        if event == Rebalance::Assign {
+            let text =
+                format!("refusing partitions of topic {other}, because the member reads {}", self.topic);
+            self.log.warn("assignment", &text);
+        }
+    }
+
     /// Reports all partitions as lost. librdkafka may revoke them only when a broker responds again.
     pub(super) fn give_up_partitions(&self, consumer: &Consumer<Self>, session: &Session) {
         let assigned = self.prefetch.lock().assigned();
@@ -130,7 +154,9 @@ impl ConsumerContext {
         } else {
             consumer.unassign()
         };
-        self.prefetch.lock().remove(consumer, partitions);
+        let mut prefetch = self.prefetch.lock();
+        prefetch.remove(consumer, partitions);
+        self.awaits_assignment.store(prefetch.assigned().is_empty(), Ordering::Relaxed);
         unassigned
     }
 
@@ -158,11 +184,13 @@ impl ThrottleHandler for ConsumerContext {
 
 impl RebalanceHandler for ConsumerContext {
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList) {
+        self.refuse_other_topics(event, list);
         let partitions: Vec<i32> = ffi::entries(list).iter().map(|entry| entry.partition).collect();
         let done = if event == Rebalance::Assign {
             if let Some(session) = &self.session {
                 session.on_assignment();
             }
+            self.awaits_assignment.store(false, Ordering::Relaxed);
             self.prepare_assignment(consumer, list, &partitions);
             if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
         } else {

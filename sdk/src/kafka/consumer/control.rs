@@ -1,12 +1,15 @@
 //! Pause, seek, commit and offset lookups, for the polling thread and its rebalance listener.
 
-use std::{collections::HashSet, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use rdkafka::TopicPartitionList;
 
 use super::{context::ConsumerContext, seek::seek_and_cancel_lookup};
 use crate::{
-    engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, Start, TopicMetadata},
+    engine::{
+        CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, OwnershipDeadline, Start,
+        TopicMetadata,
+    },
     kafka::{
         error::{failure, from_code},
         ffi::{Consumer, set_leader_epochs},
@@ -131,5 +134,9 @@ impl ConsumerControl for Control<'_> {
         timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
         offsets_for_times(self.consumer, partition_list(self.topic, partitions), timestamp_ms, timeout)
+    }
+
+    fn ownership_deadline(&self, _partition: i32) -> Option<Arc<OwnershipDeadline>> {
+        self.context.session.as_ref().map(|session| Arc::clone(&session.deadline))
     }
 }

@@ -1,9 +1,11 @@
 //! The consumer client. All events, including rebalances, are handled on the polling thread.
 
+mod assignment_faults;
 mod backlog_reader;
 mod cluster_facts;
 mod context;
 mod control;
+mod empty_assignment;
 mod error_backlog;
 mod fetch_error;
 mod fetched_records;
@@ -23,17 +25,19 @@ mod topic_id;
 use std::{
     ops::Deref,
     sync::{Arc, atomic::Ordering},
-    task::Waker,
+    task::{Poll, Waker},
     time::{Duration, Instant},
 };
 
 use zms_core::consumer::{backpressure::PollSize, prefetch::member_fetch_size};
 
 use self::{
+    assignment_faults::AssignmentQuery,
     backlog_reader::ReaderFactory,
     cluster_facts::ClusterFacts,
     context::ConsumerContext,
     control::Control,
+    empty_assignment::EmptyAssignment,
     error_backlog::ErrorBacklog,
     leave_group::leave,
     poll_waker::PollWaker,
@@ -45,7 +49,7 @@ use super::{
     admin::identity::IdentityCheck,
     config::ClientSettings,
     connection::ConnectionMonitor,
-    error::{fatal, from_client_error, from_code},
+    error::{failure, fatal, fatal_in_group, from_client_error, from_code},
     ffi::{self, ClientError, Consumer, WatchedQueue, deadline},
     logging::ClientLog,
     metadata::topic_info,
@@ -55,8 +59,8 @@ use super::{
 };
 use crate::{
     engine::{
-        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
-        FetchObstacle, Membership, OpenError, Records, TopicId, controlled::Controlled,
+        AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError,
+        FailureKind, FetchObstacle, Membership, OpenError, Records, TopicId, controlled::Controlled,
     },
     util::thread::spawn_detached,
 };
@@ -69,6 +73,8 @@ pub(super) struct KafkaConsumer {
     // Declared before the client, because its queues must be dropped first.
     events: WatchedQueue<PollWaker>,
     topic_id: TopicIdMonitor,
+    assignment_query: AssignmentQuery,
+    empty_assignment: EmptyAssignment,
     native: Native,
     topic: String,
     monitor: Arc<ConnectionMonitor>,
@@ -119,6 +125,8 @@ impl KafkaConsumer {
         Ok(Self {
             events,
             topic_id: TopicIdMonitor::default(),
+            assignment_query: AssignmentQuery::new(spec.group.to_string()),
+            empty_assignment: EmptyAssignment::default(),
             native: Native(Some(native)),
             topic,
             monitor,
@@ -154,19 +162,46 @@ impl KafkaConsumer {
         if self.errors.is_empty() || self.events.len() > 0 { Ok(()) } else { self.errors.take() }
     }
 
-    /// Starts a rebalance if the [session](session) is about to expire.
-    fn rejoin_before_expiry(&self) -> Result<(), EngineError> {
+    /// Starts a rebalance if the [session](session) is about to expire. The poll that began at `polled_at` must
+    /// have served all events.
+    fn rejoin_before_expiry(&self, polled_at: Instant) -> Result<(), EngineError> {
         let context = self.native.context();
-        let Some(session) = context.session.as_ref().filter(|it| it.take_expiry(Instant::now())) else {
+        let Some(session) = context.session.as_ref().filter(|it| it.on_idle_poll(polled_at)) else {
             return Ok(());
         };
         context.log.warn("session", "the group's coordinator does not respond; giving up the partitions");
         context.give_up_partitions(&self.native, session);
-        // Unsubscribing would leave the group, and forget the id too.
         let subscribe =
             |topic| self.native.subscribe(topic).map_err(|code| fatal(code, "cannot rejoin the group"));
-        subscribe(PLACEHOLDER_TOPIC)?;
+        if session.broker_assigns {
+            // The member keeps its id, and joins with it again.
+            self.native.unsubscribe();
+        } else {
+            // Unsubscribing would leave the group, and forget the id too.
+            subscribe(PLACEHOLDER_TOPIC)?;
+        }
         subscribe(&self.topic)
+    }
+
+    /// Reports a join that librdkafka keeps silent about. See [`EmptyAssignment`].
+    fn report_empty_assignment(&mut self) -> Result<(), EngineError> {
+        let (context, client) = (self.native.context(), self.native.client());
+        let is_awaited = context.awaits_assignment.load(Ordering::Relaxed);
+        let session = context.session.as_ref().filter(|session| session.broker_assigns && is_awaited);
+        let Some(heartbeat) = session.and_then(|session| session.confirmed_at()) else {
+            self.empty_assignment = EmptyAssignment::default();
+            return Ok(());
+        };
+        if !self.empty_assignment.poll(Instant::now(), heartbeat, || ffi::has_member_epoch(client)) {
+            return Ok(());
+        }
+        // The coordinator also admits a member whose topic does not exist.
+        if topic_info(client, &self.topic, REJOIN_TIMEOUT)?.is_none() {
+            let reason = format!("topic {} does not exist on this cluster", self.topic);
+            return Err(failure(FailureKind::UnknownTopic, reason));
+        }
+        context.report_empty_assignment(&self.native);
+        Ok(())
     }
 
     /// Continues that rebalance. Returns whether the member may deliver records.
@@ -195,7 +230,7 @@ impl KafkaConsumer {
         let mapped =
             self.monitor.refusal().filter(|_| mapped.kind == FailureKind::Unreachable).unwrap_or(mapped);
         let cause = ffi::fatal_error(self.native.client()).filter(|_| mapped.kind == FailureKind::Fatal);
-        cause.map_or(mapped, |(code, text)| fatal(code, &text))
+        cause.map_or(mapped, |(code, text)| fatal_in_group(code, &text))
     }
 
     /// Collects what has been fetched, takes up to `max` records of it, and starts further fetches.
@@ -239,18 +274,20 @@ impl ConsumerClient for KafkaConsumer {
             return Err(error);
         }
         let deadline = deadline(timeout);
-        self.rejoin_before_expiry()?;
         loop {
+            let polled_at = Instant::now();
             // Records that arrive with a rebalance may predate it, so they are left for the next call.
             if !self.serve_event(into).inspect_err(|_| self.topic_id.interrupt_all())? {
                 // The event queue reports only its first event.
                 self.native.context().poll_waker.notify();
                 return Ok(());
             }
+            self.rejoin_before_expiry(polled_at)?;
             if !self.continue_rejoin()? {
                 self.native.context().poll_waker.wait(deadline);
                 return Ok(());
             }
+            self.report_empty_assignment()?;
             let taken = self.take_records(size, into);
             if !into.is_empty() {
                 self.pending_error = taken.err();
@@ -287,6 +324,10 @@ impl ConsumerClient for KafkaConsumer {
     fn refresh_partitions(&mut self, timeout: Duration) -> Result<(), EngineError> {
         // librdkafka checks the subscription only against a response that lists all topics, as this one does.
         ffi::broker_ids(self.native.client(), timeout).map(drop).map_err(from_code)
+    }
+
+    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+        self.assignment_query.poll(&self.native)
     }
 
     fn known_end(&self, partition: i32) -> Option<i64> {

@@ -1,23 +1,33 @@
-//! Keeps a member's id through an outage that outlasts its session.
+//! Tracks a member's session, and keeps its id through an outage that outlasts the session.
 //!
-//! A coordinator that restarts gives every stored member a new session. librdkafka forgets its member id when
-//! its own session timer expires, and joins as a new member. The rebalance then waits for the old id for a
-//! whole session, 45 seconds by default.
+//! The coordinator evicts a member a session after its last heartbeat, and librdkafka leaves the group if it is
+//! not polled. The earlier of these times is the [`OwnershipDeadline`], after which no call starts. A member
+//! that has passed it in a rebalance continues with its next assignment. Any other gives up its partitions.
+//! librdkafka would not do that with `group.protocol=consumer`, for which it has no timer.
 //!
-//! librdkafka's timer runs only between rebalances. A member whose session is about to expire therefore gives
-//! up its partitions and starts to rejoin, which it does with its id. A coordinator that has really expired
-//! the id says so at once.
+//! A coordinator that restarts gives every stored member a new session. With the classic protocol, librdkafka
+//! forgets its member id when its own session timer expires, and joins as a new member. The rebalance then
+//! waits for the old id for a whole session, 45 seconds by default.
+//!
+//! librdkafka's timer runs only between rebalances. A member whose session is about to expire therefore starts
+//! to rejoin, which it does with its id. A coordinator that has really expired the id says so at once.
 //!
 //! A cooperative member first waits for metadata, and librdkafka does not repeat that request if it fails.
 //! The member therefore requests metadata itself until it has asked to join.
 
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use parking_lot::Mutex;
 
-use crate::kafka::{
-    config::ClientSettings,
-    ffi::{ApiKey, Interceptor, Response},
+use crate::{
+    engine::OwnershipDeadline,
+    kafka::{
+        config::ClientSettings,
+        ffi::{ApiKey, Interceptor, Response},
+    },
 };
 
 /// A subscription to this topic starts the rebalance. It is replaced before the member joins.
@@ -28,13 +38,23 @@ const METADATA_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Follows a member's requests, and its way back into the group after an expiry.
 pub(super) struct Session {
+    /// The member has `group.protocol=consumer`.
+    pub(super) broker_assigns: bool,
+    pub(super) deadline: Arc<OwnershipDeadline>,
     limit: Duration,
+    max_poll_interval: Duration,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
     timer: Timer,
+    /// When the member sent the last request that has restarted its session.
+    confirmed_at: Option<Instant>,
+    /// When the last poll began that has left no event, and so no revocation, unserved.
+    polled_at: Option<Instant>,
+    /// The broker that has last responded to a request for the coordinator.
+    coordinator: Option<i32>,
     /// The partitions that the listener has lost, but that librdkafka has not revoked yet.
     given_up: Vec<i32>,
     /// The group has rebalanced without revoking those, so the listener would never get them back.
@@ -46,9 +66,11 @@ enum Timer {
     /// The coordinator may be silent for long.
     #[default]
     Rebalancing,
-    Joined {
-        last_response: Instant,
+    /// `SyncGroup` has a response, which may be an error.
+    Synced {
+        requested_at: Instant,
     },
+    Joined,
     /// The member has not asked to join again.
     Expired {
         last_metadata: Instant,
@@ -66,21 +88,47 @@ pub(super) enum SessionStep {
 }
 
 impl Session {
-    /// Returns `None` if the session is too short to tell an outage from a late heartbeat.
+    /// Returns `None` if librdkafka refuses the settings.
     pub(super) fn new(settings: &ClientSettings) -> Option<Self> {
         let duration = |property| settings.value(property).map(Duration::from_millis);
-        // The margin also covers responses with an error, which do not restart librdkafka's timer.
-        let limit = duration("session.timeout.ms")? * 4 / 5;
-        (limit >= duration("heartbeat.interval.ms")? * 2).then(|| Self { limit, state: Mutex::default() })
+        // With `group.protocol=consumer` the brokers set the session, and do not tell it. librdkafka's default
+        // is also the shortest that they allow by default.
+        let timeout = duration("session.timeout.ms")?;
+        // The margin also covers responses with an error, which do not restart librdkafka's timer. A short
+        // session has no room for it: a late heartbeat would look like an outage.
+        let with_margin = timeout * 4 / 5;
+        let has_room = with_margin >= duration("heartbeat.interval.ms")? * 2;
+        Some(Self {
+            broker_assigns: settings
+                .get("group.protocol")
+                .is_some_and(|it| it.eq_ignore_ascii_case("consumer")),
+            deadline: Arc::new(OwnershipDeadline::new()),
+            limit: if has_room { with_margin } else { timeout },
+            max_poll_interval: duration("max.poll.interval.ms")?,
+            state: Mutex::default(),
+        })
     }
 
-    /// Returns `true` once for each session that is about to expire.
-    pub(super) fn take_expiry(&self, now: Instant) -> bool {
-        let timer = &mut self.state.lock().timer;
-        let expires = matches!(*timer, Timer::Joined { last_response } if now >= last_response + self.limit);
+    pub(super) fn confirmed_at(&self) -> Option<Instant> {
+        self.state.lock().confirmed_at
+    }
+
+    pub(super) fn coordinator(&self) -> Option<i32> {
+        self.state.lock().coordinator
+    }
+
+    /// Records a poll that began at `now` and has found no event. Returns `true` once for each session that is
+    /// about to expire.
+    pub(super) fn on_idle_poll(&self, now: Instant) -> bool {
+        let mut state = self.state.lock();
+        state.polled_at = Some(now);
+        let expires = matches!(state.timer, Timer::Joined) && self.is_late(&state, now);
         if expires {
-            *timer = Timer::Expired { last_metadata: now };
+            state.confirmed_at = None;
+            state.timer =
+                if self.broker_assigns { Timer::Rebalancing } else { Timer::Expired { last_metadata: now } };
         }
+        self.publish_deadline(&state);
         expires
     }
 
@@ -121,21 +169,66 @@ impl Session {
     pub(super) fn on_assignment(&self) {
         let mut state = self.state.lock();
         state.is_inconsistent |= !state.given_up.is_empty();
+        self.confirm_sync(&mut state);
+    }
+
+    /// Records a response to a request that was sent at `requested_at`. Its error code is unknown.
+    fn on_group_response(&self, api: ApiKey, requested_at: Instant) {
+        let mut state = self.state.lock();
+        match (api, state.timer) {
+            (ApiKey::SYNC_GROUP, _) => state.timer = Timer::Synced { requested_at },
+            // The response to a late heartbeat may say that the member has been evicted.
+            (_, Timer::Joined) if self.is_late(&state, requested_at) => {}
+            // A member that joins with the consumer protocol has no partitions yet.
+            (_, Timer::Joined) | (ApiKey::CONSUMER_GROUP_HEARTBEAT, _) => {
+                self.confirm(&mut state, requested_at)
+            }
+            _ => {}
+        }
+    }
+
+    /// Only a successful `SyncGroup` is followed by an assignment or a heartbeat.
+    fn confirm_sync(&self, state: &mut State) {
+        if let Timer::Synced { requested_at } = state.timer {
+            self.confirm(state, requested_at);
+        }
+    }
+
+    fn confirm(&self, state: &mut State, requested_at: Instant) {
+        (state.timer, state.confirmed_at) = (Timer::Joined, Some(requested_at));
+        self.publish_deadline(state);
+    }
+
+    fn is_late(&self, state: &State, time: Instant) -> bool {
+        state.confirmed_at.is_none_or(|confirmed_at| time >= confirmed_at + self.limit)
+    }
+
+    fn publish_deadline(&self, state: &State) {
+        let session_end = state.confirmed_at.map(|at| at + self.limit);
+        let poll_due = state.polled_at.map(|at| at + self.max_poll_interval);
+        self.deadline.set(session_end.zip(poll_due).map(|(session_end, poll_due)| session_end.min(poll_due)));
     }
 }
 
 impl Interceptor for Session {
     fn on_request(&self, api: ApiKey) {
-        if api == ApiKey::JOIN_GROUP {
-            self.state.lock().timer = Timer::Rebalancing;
+        match api {
+            ApiKey::JOIN_GROUP => self.state.lock().timer = Timer::Rebalancing,
+            ApiKey::HEARTBEAT => self.confirm_sync(&mut self.state.lock()),
+            _ => {}
         }
     }
 
     fn on_response(&self, response: &Response<'_>) {
-        if let (ApiKey::SYNC_GROUP, timer) | (ApiKey::HEARTBEAT, timer @ Timer::Joined { .. }) =
-            (response.api, &mut self.state.lock().timer)
+        if !matches!(response.api, ApiKey::SYNC_GROUP | ApiKey::HEARTBEAT | ApiKey::CONSUMER_GROUP_HEARTBEAT)
         {
-            *timer = Timer::Joined { last_response: Instant::now() };
+            return;
+        }
+        self.state.lock().coordinator =
+            response.broker().rsplit_once('/').and_then(|(_, id)| id.parse().ok());
+        // A process that was frozen reads its responses late, so their arrival proves nothing.
+        if let Some(requested_at) = Instant::now().checked_sub(response.round_trip) {
+            self.on_group_response(response.api, requested_at);
         }
     }
 }
@@ -145,17 +238,69 @@ mod tests {
     use super::*;
 
     const LIMIT: Duration = Duration::from_secs(8);
+    const MAX_POLL_INTERVAL: Duration = Duration::from_secs(20);
+
+    /// Returns a session that has just got its first assignment, and the time of that.
+    fn joined(broker_assigns: bool) -> (Session, Instant) {
+        let session = Session {
+            broker_assigns,
+            deadline: Arc::new(OwnershipDeadline::new()),
+            limit: LIMIT,
+            max_poll_interval: MAX_POLL_INTERVAL,
+            state: Mutex::default(),
+        };
+        let now = Instant::now();
+        assert!(!session.on_idle_poll(now) && session.deadline.has_passed(now));
+        let api = if broker_assigns { ApiKey::CONSUMER_GROUP_HEARTBEAT } else { ApiKey::SYNC_GROUP };
+        session.on_group_response(api, now);
+        session.on_assignment();
+        assert!(!session.deadline.has_passed(now));
+        (session, now)
+    }
 
     /// Returns a session that has given up partitions 0 and 1, and the time of its expiry.
     fn expired() -> (Session, Instant) {
-        let joined = Instant::now();
-        let state = State { timer: Timer::Joined { last_response: joined }, ..State::default() };
-        let session = Session { limit: LIMIT, state: Mutex::new(state) };
-        assert!(!session.take_expiry(joined + LIMIT / 2));
-        assert!(session.take_expiry(joined + LIMIT));
-        assert!(!session.take_expiry(joined + LIMIT * 2));
+        let (session, joined) = joined(false);
+        assert!(!session.on_idle_poll(joined + LIMIT / 2));
+        assert!(session.on_idle_poll(joined + LIMIT));
+        assert!(!session.on_idle_poll(joined + LIMIT * 2));
         assert_eq!(session.give_up(vec![0, 1]), [0, 1]);
         (session, joined + LIMIT)
+    }
+
+    #[test]
+    fn a_heartbeat_after_a_freeze_does_not_revive_the_session() {
+        for (broker_assigns, api) in [(false, ApiKey::HEARTBEAT), (true, ApiKey::CONSUMER_GROUP_HEARTBEAT)] {
+            let (session, at) = joined(broker_assigns);
+            session.on_group_response(api, at + LIMIT / 2);
+            assert!(!session.deadline.has_passed(at + LIMIT));
+            session.on_group_response(api, at + LIMIT * 2);
+            assert!(session.deadline.has_passed(at + LIMIT * 2));
+            assert!(session.on_idle_poll(at + LIMIT * 2));
+        }
+    }
+
+    #[test]
+    fn heartbeats_do_not_replace_polls() {
+        let (session, at) = joined(false);
+        for beat in 1..6 {
+            session.on_group_response(ApiKey::HEARTBEAT, at + LIMIT / 2 * beat);
+        }
+        assert!(session.deadline.has_passed(at + MAX_POLL_INTERVAL));
+        assert!(!session.on_idle_poll(at + MAX_POLL_INTERVAL));
+        assert!(!session.deadline.has_passed(at + MAX_POLL_INTERVAL));
+    }
+
+    #[test]
+    fn a_long_rebalance_holds_calls_back_until_it_has_succeeded() {
+        let (session, at) = joined(false);
+        let later = at + LIMIT * 2;
+        session.on_request(ApiKey::JOIN_GROUP);
+        assert!(!session.on_idle_poll(later), "the member keeps its partitions");
+        session.on_group_response(ApiKey::SYNC_GROUP, later);
+        assert!(session.deadline.has_passed(later));
+        session.on_request(ApiKey::HEARTBEAT);
+        assert!(!session.deadline.has_passed(later));
     }
 
     #[test]

@@ -1,0 +1,74 @@
+//! Compares a group's assignment with its topic's partitions.
+//!
+//! With the classic protocol nothing else does. The leader assigns the partitions in one metadata response,
+//! which may be stale, and librdkafka rejoins only if its own subscription's metadata changes.
+
+use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, task::Poll, time::Duration};
+
+use super::member_fetcher::Member;
+use crate::{
+    engine::{AssignmentFaults, EngineError, GroupMember},
+    kafka::{
+        error::{from_code, kind_of},
+        ffi::{self, BackgroundCalls, ErrorCode},
+    },
+};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Makes the requests with the member's own client, without blocking its polls.
+pub(super) struct AssignmentQuery {
+    group: String,
+    request: Option<BackgroundCalls<Option<AssignmentFaults>>>,
+}
+
+impl AssignmentQuery {
+    pub(super) fn new(group: String) -> Self {
+        Self { group, request: None }
+    }
+
+    pub(super) fn poll(&mut self, member: &Member) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+        let Some(request) = &self.request else {
+            self.request = self.start(member);
+            return if self.request.is_some() { Poll::Pending } else { Poll::Ready(Ok(None)) };
+        };
+        let Some(response) = request.result(Duration::ZERO) else { return Poll::Pending };
+        self.request = None;
+        let has_other_topic = member.context().has_other_topic.load(Relaxed);
+        Poll::Ready(match response {
+            Ok(faults) => Ok(faults.map(|faults| AssignmentFaults { has_other_topic, ..faults })),
+            // The brokers lack the request, or the group has a topic that this service may not describe.
+            Err(code) if kind_of(code).is_lasting() => Ok(None),
+            Err(code) => Err(from_code(code)),
+        })
+    }
+
+    /// Returns `None` unless the client is a member and knows its coordinator.
+    fn start(&self, member: &Member) -> Option<BackgroundCalls<Option<AssignmentFaults>>> {
+        let context = member.context();
+        let session = context.session.as_ref()?;
+        let (coordinator, group, topic) = (session.coordinator()?, self.group.clone(), context.topic.clone());
+        let revokes_while_stable = !session.broker_assigns && member.is_cooperative();
+        let own = context.prefetch.lock().assigned();
+        let request = BackgroundCalls::new(context.poll_waker.waker());
+        request.start(member.client(), move |client| -> Result<_, ErrorCode> {
+            let partitions = ffi::topic_metadata(client, &topic, TIMEOUT)?.partitions;
+            if usize::try_from(partitions) == Ok(own.len()) {
+                return Ok(Some(AssignmentFaults::default()));
+            }
+            let members = ffi::describe_stable_group(client, coordinator, &group, &topic, TIMEOUT)?;
+            Ok(members.map(|members| faults(&members, partitions, revokes_while_stable)))
+        });
+        Some(request)
+    }
+}
+
+fn faults(members: &[GroupMember], partitions: i32, revokes_while_stable: bool) -> AssignmentFaults {
+    let owned: BTreeSet<_> = members.iter().flat_map(|member| &member.partitions).collect();
+    AssignmentFaults {
+        unowned: (0..partitions).filter(|partition| !owned.contains(partition)).collect(),
+        // A sticky assignor never moves all partitions, and needs a second member to move any.
+        may_be_revoking: revokes_while_stable && members.len() > 1 && !owned.is_empty(),
+        has_other_topic: false,
+    }
+}
