@@ -20,8 +20,9 @@ use crate::consumer::{
     },
 };
 
-/// The poll loop counts as stalled after this long plus `drain_limit`, which a rebalance may block it for.
-const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The poll loop counts as stalled after this long. Its longest waits for a broker add up to less, and it
+/// shows signs of life while it waits for handlers.
+const STALL_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// Takes one lock at a time and only to copy, so neither the poll loop nor a worker waits for the whole report.
 pub(crate) fn inspect(context: &SubscriptionContext) -> Inspection {
@@ -82,7 +83,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     let joining = unassigned_since.filter(|_| has_run).map(|since| Cause::Joining { since });
     let outage = context.registry.as_ref().and_then(|probe| (probe.away_since)());
     let stale = context.registry.as_ref().and_then(|probe| (probe.stale_reason)());
-    let stalled = seen.0.elapsed() >= STALL_TIMEOUT + context.shared.drain_limit;
+    let stalled = seen.0.elapsed() >= STALL_TIMEOUT;
     let settings = context.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
     let dead_letter_topic = context.view().dead_letter_topic.clone();
     let unused_links = context.view().unused_links.clone();

@@ -334,6 +334,7 @@ impl CutoverDriver {
                 match secondary.wait(HANDOVER_WAIT) {
                     Some(Exit::Recalled(state, closing)) => {
                         self.client.closing.take_over(closing);
+                        self.client.adopt(&state);
                         promoted = *state;
                     }
                     Some(Exit::Closed(_)) => {}
@@ -384,7 +385,7 @@ impl CutoverDriver {
     fn close_secondary(&mut self) {
         let Some(secondary) = self.secondary.take() else { return };
         info!(group = %secondary.context.group, cluster = %secondary.cluster, "the migration no longer needs this cluster; leaving it");
-        secondary.context.stop.request(StopDeadline::after(self.client.options.drain_limit * 2));
+        secondary.context.stop.request(StopDeadline::after(self.client.options.stop_timeout()));
         self.closing.push(secondary);
         self.publish_status();
     }
@@ -506,6 +507,8 @@ pub(crate) struct CloseGuard {
     pub(crate) context: Arc<SubscriptionContext>,
     /// The number of handlers still running.
     pub(crate) running: usize,
+    /// The shutdown timeout of the subscription's other topics, if this one ends by itself.
+    pub(crate) stop_timeout: Duration,
 }
 
 impl Drop for CloseGuard {
@@ -516,7 +519,7 @@ impl Drop for CloseGuard {
         }
         // The subscription's other topics end with this one.
         if self.context.stop.deadline().is_none() {
-            self.context.stop.request(StopDeadline::after(self.context.shared.drain_limit));
+            self.context.stop.request(StopDeadline::after(self.stop_timeout));
         }
         self.context.seeks.close();
         self.context.health_monitor.end();

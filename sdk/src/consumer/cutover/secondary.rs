@@ -73,6 +73,7 @@ impl SecondaryConsumer {
         target: ClientTarget,
     ) -> io::Result<Self> {
         let client = primary.for_secondary(state.route());
+        client.adopt(&state);
         let (context, cluster) = (Arc::clone(&client.context), state.route().cluster.name.clone());
         let commands = Arc::new(Mutex::new(Commands { target: Some(target), ..Commands::default() }));
         let (sender, exit) = bounded(1);

@@ -50,8 +50,8 @@ impl AssignmentChange {
 pub enum AssignmentKind {
     /// The subscription starts to handle the partitions once the callback has succeeded. Load their state.
     Assigned,
-    /// The partitions' handlers have finished, or have overrun [`drain_limit`](crate::Subscriber::drain_limit). The final
-    /// commit and the next owner wait for the callback. Flush their state.
+    /// The partitions' handlers have finished, or were cancelled at [`drain_limit`](crate::Subscriber::drain_limit).
+    /// The final commit and the next owner wait for the callback. Flush their state.
     Revoked,
     /// Another member may own the partitions already, and handlers may still be running. Discard their state.
     ///

@@ -101,7 +101,7 @@ impl Connecting {
         &self,
         engine: &Arc<dyn Engine>,
         options: &Options,
-        context: &SubscriptionContext,
+        context: &Arc<SubscriptionContext>,
         adjust: impl FnOnce(&mut ConsumerSpec),
     ) -> Result<OpenedClient, String> {
         let route = &self.target.route;
@@ -150,6 +150,7 @@ impl Connecting {
         assigned.named_copy = TopicCopy::of_route(route);
         assigned.has_stored_offsets = options.start_offsets.is_some();
         assigned.notifier = AssignmentNotifier::new(options, &assigned.origin, &context.shared);
+        assigned.attach(Arc::<SubscriptionContext>::downgrade(context));
         let assigned = Arc::new(assigned);
         let offset_store = match &mode {
             Mode::ManualAssign(manual) if manual.positions.is_none() => {

@@ -12,6 +12,7 @@ mod idle_workers;
 pub(crate) mod manual_assign;
 mod metadata;
 mod pacing;
+mod release_duties;
 mod retry_topic_check;
 mod seek;
 pub(crate) mod start_offset_lookup;
@@ -48,7 +49,6 @@ use super::{
     partition::{
         assigned::AssignedPartitions,
         commit::{CommitScheduler, commit_timed_out},
-        epoch::expiry_of,
         offset_reset::{detect_recreated_topic, report_gaps},
         timer::{ErrorStreak, Timer},
     },
@@ -196,6 +196,11 @@ impl Member {
         self.errors.present()
     }
 
+    /// Returns `true` if the client's current error is that a broker cannot be reached.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.failure().is_some_and(|(error, _)| error.kind == FailureKind::Unreachable)
+    }
+
     /// Whether the coordinator has rejected the client's assignors since its last assignment.
     pub(crate) fn is_rejected(&self) -> bool {
         self.rejected_at == Some(self.assigned.revision())
@@ -303,30 +308,28 @@ impl Member {
         }
     }
 
-    /// Stops fetching, discards queued messages and waits for running handlers until `deadline`. Keeps polling so that
-    /// the group does not evict the member. Then runs the assignment callback. Returns the number of handlers still running.
-    pub(crate) fn drain(&mut self, deadline: impl Fn() -> Instant) -> usize {
-        let running =
-            |member: &Self| member.assigned.epochs().iter().map(|epoch| epoch.running()).sum::<usize>();
+    /// Stops fetching, discards queued messages, waits for running handlers until `deadline` and then cancels
+    /// them. Keeps polling so that the group does not evict the member. Then runs the assignment callback.
+    pub(crate) fn drain(&mut self, deadline: impl Fn() -> Instant) {
         self.track_logs();
-        self.assigned.stop_all();
+        let assigned = Arc::clone(&self.assigned);
+        let release = assigned.begin_release();
         self.regulate(PollDirective::LEAVE);
         self.pacing.stay_on_thread();
-        let began = Instant::now();
-        while running(self) > 0 && Instant::now() < deadline() {
-            if Instant::now() >= expiry_of(began, deadline()) {
-                for epoch in self.assigned.epochs() {
-                    epoch.expire();
-                }
-            }
-            if self.poll_once(PollDirective::LEAVE).is_err() {
-                break;
-            }
-            // Also stop any partitions that this poll assigned.
-            self.assigned.stop_all();
-        }
-        self.skips_final_commit |= !self.assigned.notify_all_released(AssignmentKind::Revoked, deadline());
-        running(self)
+        release.drain(&assigned, &deadline, || {
+            let polled = self.poll_once(PollDirective::LEAVE);
+            assigned.serve_poll_loop(self.control());
+            // Also stop any partitions that this poll assigned, or that a seek restarted.
+            assigned.stop_all();
+            polled.is_ok()
+        });
+        self.skips_final_commit |= !assigned.notify_all_released(AssignmentKind::Revoked, &deadline);
+    }
+
+    /// Waits for running handlers as in a revocation, and commits.
+    pub(crate) fn finish(&mut self) {
+        self.drain(self.assigned.drain_deadline());
+        self.final_commit(self.assigned.drain_deadline());
     }
 
     /// Makes the final commit.
@@ -387,7 +390,7 @@ impl Member {
     }
 
     /// Ends all assignments and returns the client and the pool. Handlers that finish later are not committed.
-    pub(crate) fn into_parts(mut self) -> (Box<dyn ConsumerClient>, Pool) {
+    fn into_parts(mut self) -> (Box<dyn ConsumerClient>, Pool) {
         self.pool.adopt_running(self.assigned.abandon());
         self.assigned.shared.stats.dropped.add(self.pool.purge());
         (self.client, self.pool)
@@ -400,16 +403,10 @@ impl Member {
 
     /// Executes a seek and sends the result to its caller.
     pub(crate) fn seek(&mut self, request: SeekRequest, directive: PollDirective) {
-        if request.cluster != self.assigned.origin.cluster {
-            return request.reject(&self.assigned.origin.group);
-        }
-        let result = seek::restart_partition(&self.assigned, self.control(), &request);
-        if result.is_ok() {
+        if seek::execute(&self.assigned, self.control(), request) {
             self.regulate(directive);
             self.commits.not_later_than(Instant::now());
         }
-        // The caller may have dropped its future.
-        let _ = request.answer.send(result);
     }
 
     fn dispatch(&mut self) {

@@ -14,8 +14,25 @@ use crate::{
     engine::{ConsumerControl, EngineError, FailureKind, LogRange, Start},
 };
 
+/// Executes a seek and sends the result to its caller. Returns whether it has succeeded.
+pub(super) fn execute(
+    assigned: &AssignedPartitions,
+    control: &dyn ConsumerControl,
+    request: SeekRequest,
+) -> bool {
+    if request.cluster != assigned.origin.cluster {
+        request.reject(&assigned.origin.group);
+        return false;
+    }
+    let result = restart_partition(assigned, control, &request);
+    let has_succeeded = result.is_ok();
+    // The caller may have dropped its future.
+    let _ = request.answer.send(result);
+    has_succeeded
+}
+
 /// Restarts a partition at the requested offset and returns that offset. [`reposition_client`] then moves the client.
-pub(super) fn restart_partition(
+fn restart_partition(
     assigned: &AssignedPartitions,
     control: &dyn ConsumerControl,
     &SeekRequest { partition, to, is_from_callback, .. }: &SeekRequest,

@@ -122,7 +122,7 @@ const KEYS: &[Key<Options>] = &[
         ..options
     }),
     Key::time("drain_limit", Duration::ZERO..=HOUR, |options, drain_limit| Options {
-        drain_limit,
+        drain_limit: Some(drain_limit),
         ..options
     }),
     Key::time("switch_limit", MILLISECOND..=DAY, |mut options, limit| {

@@ -32,6 +32,12 @@ use crate::engine::prefetch_budget::DEFAULT_BUFFER_BYTES;
 /// librdkafka's default of `max.poll.interval.ms`.
 const MAX_POLL_INTERVAL: Duration = Duration::from_secs(300);
 
+/// The part of the poll interval that a revocation needs besides its wait for handlers: a heartbeat to learn of
+/// the rebalance, up to 10 s for a commit in flight, the assignment callback and the final commit.
+const REVOCATION_RESERVE: Duration = Duration::from_secs(30);
+/// The time for the final commit and for leaving the group, in a shutdown that the SDK begins itself.
+const LEAVE_RESERVE: Duration = Duration::from_secs(5);
+
 /// How long a partition may stand still before the health reports it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StandstillLimit {
@@ -84,7 +90,8 @@ pub(crate) struct Options {
     pub(crate) ahead: usize,
     pub(crate) batch: usize,
     pub(crate) commit_interval: Duration,
-    pub(crate) drain_limit: Duration,
+    /// `None` waits as long as the group allows.
+    pub(crate) drain_limit: Option<Duration>,
     pub(crate) drain_timeouts: DrainTimeouts,
     pub(crate) mode: ModeOptions,
     pub(crate) on_assignment: Option<AssignmentCallback>,
@@ -159,7 +166,7 @@ impl Default for Options {
             ahead: 20_000,
             batch: 500,
             commit_interval: Duration::from_secs(1),
-            drain_limit: Duration::from_secs(5),
+            drain_limit: None,
             drain_timeouts: DrainTimeouts {
                 stalled: Duration::from_secs(60),
                 unreachable: Duration::from_secs(10),
@@ -208,16 +215,21 @@ impl Options {
             return Err(format!("property {name}: the SDK sets it itself; {reason}"));
         }
         let interval = max_poll_interval(&self.properties);
-        if self.drain_limit.saturating_mul(2) > interval {
+        let longest = drain_limit(None, interval);
+        if let Some(limit) = self.drain_limit.filter(|limit| *limit > longest) {
             return Err(format!(
-                "drain_limit {:?} must be at most half of max.poll.interval.ms ({interval:?}): the client is not \
-                 polled while it waits for handlers, so the group would evict it",
-                self.drain_limit
+                "drain_limit {limit:?} must be at most {longest:?}, because max.poll.interval.ms is {interval:?}: \
+                 the client is not polled while it waits for handlers, so the group would evict it"
             ));
         }
         self.rate()?;
         let adaptive = self.adaptive()?;
         Ok(adaptive.map_or(workers, |workers| *workers.start()))
+    }
+
+    /// Returns the timeout of a shutdown that the SDK begins itself, which waits for calls like a revocation.
+    pub(crate) fn stop_timeout(&self) -> Duration {
+        drain_limit(self.drain_limit, max_poll_interval(&self.properties)) + LEAVE_RESERVE
     }
 
     /// Adapts the options to a blocking handler. A call cannot be cancelled at its timeout, so it is reported as stuck.
@@ -292,6 +304,13 @@ impl Options {
     }
 }
 
+/// Returns how long a member waits for its calls before it releases their partitions. The group evicts a member
+/// that takes longer than its poll interval to rejoin.
+pub(crate) fn drain_limit(configured: Option<Duration>, max_poll_interval: Duration) -> Duration {
+    let longest = max_poll_interval.saturating_sub(REVOCATION_RESERVE).max(max_poll_interval / 2);
+    configured.map_or(longest, |limit| limit.min(longest))
+}
+
 /// Returns the effective `max.poll.interval.ms`.
 pub(crate) fn max_poll_interval(properties: &[(String, String)]) -> Duration {
     let set = properties.iter().rev().find(|(name, _)| name == "max.poll.interval.ms");
@@ -327,13 +346,21 @@ mod tests {
         assert!(refused(|o| o.timeout = Some(Duration::ZERO)).contains("timeout"));
         assert!(refused(|o| o.ahead = 0).contains("max_ahead"));
         assert!(refused(|o| o.commit_interval = Duration::ZERO).contains("commit_interval"));
-        assert!(refused(|o| o.drain_limit = Duration::from_secs(151)).contains("300s"));
+        assert!(refused(|o| o.drain_limit = Some(Duration::from_secs(271))).contains("300s"));
         for (name, _) in RESERVED {
             let set = |o: &mut Options| o.properties.push(((*name).to_owned(), "hunter2".to_owned()));
             assert!(refused(set).starts_with(&format!("property {name}: ")), "{name}");
             assert!(!refused(set).contains("hunter2"));
         }
-        let short = ("max.poll.interval.ms".to_owned(), "6000".to_owned());
-        assert!(refused(|o| o.properties.push(short)).contains("6s"));
+    }
+
+    #[test]
+    fn the_drain_limit_follows_the_poll_interval() {
+        for (configured, interval, expected) in
+            [(None, 300, 270), (None, 1800, 1770), (None, 6, 3), (Some(5), 300, 5), (Some(100), 60, 30)]
+        {
+            let limit = drain_limit(configured.map(Duration::from_secs), Duration::from_secs(interval));
+            assert_eq!(limit, Duration::from_secs(expected), "{configured:?}, {interval}");
+        }
     }
 }

@@ -1,13 +1,14 @@
 //! The partitions assigned to one client, and the rebalance listener that maintains them.
 
 mod notify;
+mod releasing;
 
 use std::{
     collections::BTreeMap,
     ops::Range,
     sync::{
-        Arc, OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        Arc, OnceLock, Weak,
+        atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
@@ -23,11 +24,12 @@ use zms_core::consumer::{
 
 use super::{
     commit::OffsetCommitter,
-    epoch::{PartitionEpoch, drain},
+    epoch::PartitionEpoch,
     history::AssignmentHistory,
     notifier::{AssignmentNotifier, Notification},
     offset_reset::report_starts,
     pauses::Pauses,
+    release::PollLoop,
     standstill::Standstill,
     start_offset::{StartOffsetPolicy, start_offsets},
 };
@@ -36,7 +38,7 @@ use crate::{
         handler::{
             assignment::AssignmentKind, delivery::Origin, log_id::TopicCopy, running_calls::RunningCalls,
         },
-        options::{offset_store::OffsetStores, tags::Tags},
+        options::{drain_limit, offset_store::OffsetStores, tags::Tags},
         scheduler::Wakeup,
         status::{
             counts::{Gauge, Stats},
@@ -50,13 +52,16 @@ use crate::{
     },
 };
 
+/// How long an assignment waits for start offsets. Lookups that take longer continue in the background.
+const START_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
+
 /// State that all clients of a subscription share.
 pub(crate) struct SubscriptionShared {
     pub(crate) stats: Arc<Stats>,
     pub(crate) gauge: Arc<Gauge>,
     pub(crate) prefetch: Arc<PrefetchBudget>,
     pub(crate) epochs: AtomicU64,
-    pub(crate) drain_limit: Duration,
+    pub(crate) drain_limit: Option<Duration>,
     /// The commits must say that the reader has no registry.
     pub(crate) marks_commits: bool,
     pub(crate) pauses: Arc<Pauses>,
@@ -74,7 +79,11 @@ pub(crate) struct SubscriptionShared {
 }
 
 impl SubscriptionShared {
-    pub(crate) fn new(drain_limit: Duration, offset_stores: OffsetStores, tags: Option<Tags>) -> Self {
+    pub(crate) fn new(
+        drain_limit: Option<Duration>,
+        offset_stores: OffsetStores,
+        tags: Option<Tags>,
+    ) -> Self {
         Self {
             stats: Arc::default(),
             gauge: Arc::default(),
@@ -119,7 +128,9 @@ pub(crate) struct AssignedPartitions {
     /// Why partitions are waiting for those offsets, if the callback has failed or is stuck.
     pub(crate) stored_offsets_problem: Mutex<Option<Cause>>,
     /// How long a revocation waits for running handlers.
-    drain_limit: Duration,
+    pub(crate) drain_limit: Duration,
+    poll_loop: Mutex<Option<Weak<dyn PollLoop>>>,
+    overdue_at_shutdown: AtomicUsize,
     /// Cloned before use, because applying it queries the cluster.
     policy: Mutex<StartOffsetPolicy>,
     /// Why all partitions are paused. Newly assigned partitions are paused before they can fetch.
@@ -211,7 +222,7 @@ impl AssignedPartitions {
     ) -> Self {
         let committer = OffsetCommitter::new(Arc::clone(&shared.stats), shared.marks_commits);
         // The registry may set a shorter poll interval than the application's options assume.
-        let drain_limit = shared.drain_limit.min(max_poll_interval / 2);
+        let drain_limit = drain_limit(shared.drain_limit, max_poll_interval);
         let read_limits = shared.read_limits.lock().clone();
         Self {
             read_limits,
@@ -225,6 +236,8 @@ impl AssignedPartitions {
             has_stored_offsets: false,
             stored_offsets_problem: Mutex::default(),
             drain_limit,
+            poll_loop: Mutex::default(),
+            overdue_at_shutdown: AtomicUsize::new(0),
             policy: Mutex::new(policy),
             hold: Mutex::default(),
             states: Mutex::default(),
@@ -411,7 +424,7 @@ impl AssignedPartitions {
         let mut states = self.states();
         let Some(state) = states.get_mut(&partition) else { return false };
         if let Some(old) = state.assignment.take() {
-            old.close();
+            self.close([Arc::clone(&old)]);
             let position = old.progress().tracker.position();
             if offset > position {
                 let records = offset.abs_diff(position);
@@ -439,17 +452,7 @@ impl AssignedPartitions {
         }
     }
 
-    /// Ends all assignments without committing. Returns those that still have running handlers, including revoked ones.
-    pub(crate) fn abandon(&self) -> Vec<Arc<PartitionEpoch>> {
-        self.stop_all();
-        self.notify_all_released(AssignmentKind::Lost, Instant::now() + self.drain_limit);
-        let states = std::mem::take(&mut *self.states());
-        self.close(states.into_values().filter_map(|state| state.assignment));
-        self.request_purge();
-        std::mem::take(&mut *self.orphans.lock())
-    }
-
-    /// Closes epochs, and keeps those with running handlers so that a shutdown waits for them.
+    /// Closes epochs, and keeps those with running handlers so that a release waits for them.
     fn close(&self, epochs: impl IntoIterator<Item = Arc<PartitionEpoch>>) {
         let mut orphans = self.orphans.lock();
         for epoch in epochs {
@@ -510,8 +513,9 @@ impl AssignmentListener for AssignedPartitions {
         }
         // A partition can be assigned again without a revocation. Earlier work must not count in the new epoch.
         self.close(self.take(partitions));
-        self.notify_released(partitions, AssignmentKind::Lost, Instant::now());
-        let mut starts = start_offsets(self, control, partitions, self.drain_limit);
+        let now = Instant::now();
+        self.notify_released(partitions, AssignmentKind::Lost, &|| now);
+        let mut starts = start_offsets(self, control, partitions, START_LOOKUP_TIMEOUT.min(self.drain_limit));
         let mut withheld = self.withhold(&mut starts);
         report_starts(self, &starts);
         let hold = *self.hold.lock();
@@ -540,36 +544,7 @@ impl AssignmentListener for AssignedPartitions {
     }
 
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool) {
-        self.revision.fetch_add(1, Relaxed);
-        let stats = &self.shared.stats;
-        let revoked = self.take(partitions);
-        stats.revocations.increment();
-        self.is_rejoining.store(self.states().is_empty(), Relaxed);
-        let deadline = Instant::now() + self.drain_limit;
-        let is_released = if lost {
-            stats.losses.increment();
-            self.notify_released(partitions, AssignmentKind::Lost, deadline);
-            true
-        } else {
-            let busy = drain(&revoked, deadline);
-            if !busy.is_empty() {
-                stats.drain_timeouts.increment();
-                warn!(group = %self.origin.group, cluster = %self.origin.cluster, topic = %self.origin.topic,
-                      partitions = ?busy, limit = ?self.drain_limit,
-                      "partitions were revoked while handlers were still running; their messages will be handled again");
-            }
-            let is_flushed = self.notify_released(partitions, AssignmentKind::Revoked, deadline);
-            if is_flushed {
-                self.commit(control, &revoked);
-            }
-            is_flushed && busy.is_empty()
-        };
-        let is_idle = revoked.iter().all(|epoch| epoch.running() == 0);
-        if !(is_released && is_idle && self.committer.is_up_to_date(&revoked)) {
-            stats.failed_final_commits.increment();
-        }
-        self.close(revoked);
-        self.request_purge();
+        self.revoke(control, partitions, lost);
     }
 
     fn prefetch_budget(&self) -> Arc<PrefetchBudget> {

@@ -8,7 +8,7 @@ use std::{
         atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed},
     },
     task::Waker,
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -272,24 +272,6 @@ impl PartitionEpoch {
         self.progress().tracker.close();
         self.expire();
     }
-}
-
-/// Returns when the epochs of a drain [expire](PartitionEpoch::expire). It precedes the deadline, so that a
-/// handler that gives up then still ends in time.
-pub(crate) fn expiry_of(began: Instant, deadline: Instant) -> Instant {
-    let timeout = deadline.saturating_duration_since(began);
-    began + timeout.saturating_sub((timeout / 4).min(Duration::from_secs(1)))
-}
-
-/// Waits for the handlers of stopped epochs. Returns the partitions that are still busy at `deadline`.
-pub(super) fn drain(epochs: &[Arc<PartitionEpoch>], deadline: Instant) -> Vec<i32> {
-    let expiry = expiry_of(Instant::now(), deadline);
-    if !epochs.iter().all(|epoch| epoch.drained_by(expiry)) {
-        for epoch in epochs {
-            epoch.expire();
-        }
-    }
-    epochs.iter().filter(|epoch| !epoch.drained_by(deadline)).map(|epoch| epoch.partition).collect()
 }
 
 /// Counts a worker's run as in progress until it is dropped, which includes the cancellation of its task.

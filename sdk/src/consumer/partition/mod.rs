@@ -8,6 +8,7 @@ pub(crate) mod log_ranges;
 pub(crate) mod notifier;
 pub(crate) mod offset_reset;
 pub(crate) mod pauses;
+pub(crate) mod release;
 pub(crate) mod standstill;
 pub(crate) mod start_offset;
 #[cfg(test)]

@@ -14,7 +14,7 @@ use tokio::runtime::Handle;
 use tracing::{error, warn};
 use zms_core::backoff::Backoff;
 
-use super::assigned::SubscriptionShared;
+use super::{assigned::SubscriptionShared, release::CHECK_INTERVAL};
 use crate::consumer::{
     handler::{
         assignment::{AssignmentCallback, AssignmentChange, AssignmentKind, CallResult, CallbackTask},
@@ -123,20 +123,19 @@ impl AssignmentNotifier {
         done
     }
 
-    /// Calls `Revoked` or `Lost` for those of `partitions` that the callback has been told of, and waits for up to `timeout`.
-    /// Returns `false` if `Revoked` has failed.
+    /// Calls `Revoked` or `Lost` for those of `partitions` that the callback has been told of, and
+    /// waits until `keep_waiting` says otherwise. Returns `false` if `Revoked` has failed.
     pub(super) fn release(
         &self,
         copy: TopicCopy,
         partitions: &[i32],
         kind: AssignmentKind,
-        timeout: Duration,
+        keep_waiting: &dyn Fn() -> bool,
     ) -> bool {
         let mut calls = self.calls.lock();
         if !partitions.iter().any(|partition| calls.partitions.contains_key(partition)) {
             return true;
         }
-        let deadline = Instant::now() + timeout;
         // A client's calls do not overlap, so this one must end first. It is repeated for the partitions that stay.
         if let Some((task, assigned)) = calls.running.take() {
             self.end_assigned(&mut calls, assigned, task.finish(ASSIGNED_GRACE));
@@ -152,18 +151,31 @@ impl AssignmentNotifier {
         if calls.partitions.values().all(|has_succeeded| *has_succeeded) {
             self.clear_failures(&mut calls);
         }
-        let is_flushed = self.call(AssignmentKind::Revoked, copy, &revoked, deadline);
-        self.call(AssignmentKind::Lost, copy, &lost, deadline);
+        let is_flushed = self.call(AssignmentKind::Revoked, copy, &revoked, keep_waiting);
+        self.call(AssignmentKind::Lost, copy, &lost, keep_waiting);
         is_flushed
     }
 
     /// Calls the callback and waits for it. Returns whether it has succeeded.
-    fn call(&self, kind: AssignmentKind, copy: TopicCopy, partitions: &[i32], deadline: Instant) -> bool {
+    fn call(
+        &self,
+        kind: AssignmentKind,
+        copy: TopicCopy,
+        partitions: &[i32],
+        keep_waiting: &dyn Fn() -> bool,
+    ) -> bool {
         if partitions.is_empty() {
             return true;
         }
-        let timeout = deadline.saturating_duration_since(Instant::now()).max(MIN_TIMEOUT);
-        let result = self.spawn(kind, copy, partitions.to_vec()).finish(timeout);
+        let task = self.spawn(kind, copy, partitions.to_vec());
+        let result = loop {
+            if !keep_waiting() && task.started.elapsed() >= MIN_TIMEOUT {
+                break task.finish(Duration::ZERO);
+            }
+            if let Some(result) = task.wait(CHECK_INTERVAL) {
+                break result;
+            }
+        };
         result.inspect_err(|reason| self.report_failure(kind, partitions, reason)).is_ok()
     }
 

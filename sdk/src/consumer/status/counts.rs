@@ -89,8 +89,11 @@ counters! {
     losses,
     /// Calls of the assignment callback that failed, panicked or were cancelled.
     callback_failures,
-    /// Times that handlers were still running when `drain_limit` expired.
+    /// Times that handlers were still running when `drain_limit` or a shutdown's deadline expired.
     drain_timeouts,
+    /// Handler calls that could not be cancelled, and were still running when their partition was released. The
+    /// next owner may have handled later messages before they ended.
+    order_breaks,
     /// Times that a partition was rewound because its log was truncated or replaced.
     rewinds,
     /// Times that a partition's offset was reset: it was outside the log, or the topic was recreated.

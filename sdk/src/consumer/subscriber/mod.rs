@@ -252,13 +252,16 @@ impl Subscriber {
         self
     }
 
-    /// Sets how long a revocation waits for running handlers. Default: 5 s.
+    /// Sets how long the member waits for running handler calls before it gives up their partitions. By
+    /// default, and at most, it waits as long as the group allows: 30 s less than `max.poll.interval.ms`,
+    /// which makes 270 s, but at least half of that interval.
     ///
-    /// The rebalance waits too and the client is not polled, so this must be at most half of `max.poll.interval.ms`. It
-    /// is also the timeout for looking up start offsets.
+    /// The rebalance waits too, and the member fetches nothing meanwhile. At the limit, it cancels async calls
+    /// by dropping their futures, and the next owner handles their messages. A blocking call cannot be
+    /// cancelled, so it is logged and counted in [`order_breaks`](crate::status::Counts::order_breaks).
     #[must_use]
     pub fn drain_limit(mut self, limit: Duration) -> Self {
-        self.options.drain_limit = bounded(limit);
+        self.options.drain_limit = Some(bounded(limit));
         self
     }
 

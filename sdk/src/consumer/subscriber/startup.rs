@@ -81,7 +81,7 @@ pub(super) fn start(
         super::health_report::publish(control.clone(), index, writer);
     }
     failure_topics.watch(&control.0[0], is_member);
-    Ok(Subscription::new(control, limiter.slots.clone(), options.drain_limit * 2))
+    Ok(Subscription::new(control, limiter.slots.clone(), options.stop_timeout()))
 }
 
 /// Refuses the options under which one offset for each log cannot describe what has been handled.
@@ -184,9 +184,10 @@ fn prepare(
     });
     // A group makes no progress while its messages wait.
     options.drain_timeouts.stalled += options.delay;
+    let stop_timeout = options.stop_timeout();
     let client = ClientDriver::new(Arc::clone(&context), engine, options, pool_config, peers);
     let driver = CutoverDriver::new(client, route, registration);
-    Ok(PollLoop { driver, claim, close_guard: CloseGuard { context, running: 0 } })
+    Ok(PollLoop { driver, claim, close_guard: CloseGuard { context, running: 0, stop_timeout } })
 }
 
 fn standby_client(

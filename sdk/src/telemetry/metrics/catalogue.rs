@@ -67,6 +67,7 @@ catalogue! {
     GIVEN_UP: "zms.consumer.given_up", Counter, Count, [GROUP, REASON], "Messages skipped or dead-lettered";
     PASSED_OVER: "zms.consumer.passed_over", Counter, Count, [GROUP, REASON], "Offsets skipped without being delivered";
     OFFSET_RESETS: "zms.consumer.offset.resets", Counter, Count, [GROUP], "Offsets reset because they were outside the log or the topic was recreated";
+    ORDER_BREAKS: "zms.consumer.order.breaks", Counter, Count, [GROUP], "Handler calls that could not be cancelled and outlived the release of their partition";
     BLOCKED: "zms.consumer.blocked", Gauge, Count, [GROUP], "Messages that have exhausted their retries and block others";
     LAG: "zms.consumer.lag", Gauge, Count, [GROUP, TOPIC, CLUSTER], "Unprocessed messages in the assigned partitions";
     QUEUE: "zms.consumer.queue.messages", Gauge, Count, [GROUP], "Buffered messages";

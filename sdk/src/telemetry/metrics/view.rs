@@ -140,6 +140,7 @@ fn handled_topic(round: &mut Round<'_>, figures: GroupMetrics, inspection: &Insp
     round.times(&c::HANDLE_TIME, &labels, figures.totals.times);
     round.count(&c::FAILURES, of_group, counts.failures);
     round.count(&c::COMMIT_FAILURES, of_group, counts.commit_failures);
+    round.count(&c::ORDER_BREAKS, of_group, counts.order_breaks);
     round.count(&c::OFFSET_RESETS, of_group, counts.offset_resets);
     for (metric, reason, count) in [
         (&c::PASSED_OVER, "retention", counts.passed_over_retention),

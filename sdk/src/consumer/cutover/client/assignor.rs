@@ -135,7 +135,7 @@ impl ClientDriver {
         } else {
             self.context.enter(Phase::Opening);
         }
-        self.finish(&mut member);
+        member.finish();
         let close_timeout = if check.state == JoinState::Joined { REJOIN_TIMEOUT } else { Duration::ZERO };
         let negotiation = check.negotiation;
         Connecting { inherited_offsets, negotiation, not_before, ..self.reconnect(member, close_timeout) }

@@ -28,7 +28,7 @@ use crate::{
         },
         member::{
             Member, PollDirective,
-            close::{ClosingClients, REJOIN_TIMEOUT},
+            close::{ClosingClients, REJOIN_TIMEOUT, StuckCalls},
             connect::Connecting,
         },
         options::{
@@ -46,6 +46,8 @@ use crate::{
 
 /// The longest time between two polls while no client is open.
 const CONNECTING_POLL: Duration = Duration::from_millis(50);
+/// The shutdown timeout of a fenced member. Its successor owns its partitions already, so it must not wait long.
+const FENCED_STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// A client that has worked for this long resets the backoff after fatal errors.
 const BACKOFF_RESET: Duration = Duration::from_secs(60);
 
@@ -154,6 +156,13 @@ impl ClientDriver {
         }
     }
 
+    /// Takes over a client from the other poll loop of a migration.
+    pub(super) fn adopt(&self, state: &ClientState) {
+        if let Some(assigned) = state.assigned() {
+            assigned.attach(Arc::<SubscriptionContext>::downgrade(&self.context));
+        }
+    }
+
     /// Tries to open the client, or polls it once. `latest` is the latest route, which may name another cluster.
     pub(super) fn poll(
         &mut self,
@@ -212,7 +221,7 @@ impl ClientDriver {
         info!(group = %new.group, cluster = %new.cluster.name, "the settings or start offsets have changed; reconnecting");
         self.context.shared.stats.rebuilds.increment();
         let mut member = connected.member;
-        self.finish(&mut member);
+        member.finish();
         let inherited_offsets = self.inherited_offsets(&member, new);
         ClientState::Connecting(Connecting {
             target,
@@ -247,6 +256,7 @@ impl ClientDriver {
         let (stop, now) = (&self.context.stop, Instant::now());
         let end = || stop.deadline().map_or(now, |deadline| deadline.end);
         let handlers = || stop.deadline().map_or(now, |deadline| deadline.handlers);
+        let mut overdue = 0;
         let pool = match state {
             ClientState::Connecting(connecting) => {
                 drop(self.drain_guard);
@@ -259,9 +269,8 @@ impl ClientDriver {
                 if let Some(guard) = self.drain_guard {
                     member.idle_while(guard.release());
                 }
-                let (client, pool) = member.into_parts();
-                self.closing.close(client, end());
-                Some(pool)
+                overdue = member.assigned.overdue_at_shutdown();
+                Some(self.closing.close(member, StuckCalls::Await, end()))
             }
         };
         let mut running = 0;
@@ -272,7 +281,8 @@ impl ClientDriver {
         if !self.closing.finish(end()) {
             warn!(group = %self.context.group, "clients are still closing in the background");
         }
-        running
+        // The first includes the calls that were cancelled, and the second those of earlier clients.
+        overdue.max(running)
     }
 
     fn try_open(&mut self, mut connecting: Connecting) -> ClientState {
@@ -393,14 +403,14 @@ impl ClientDriver {
         let fault = Fault::Fenced { group: group.clone(), instance, reason: error.reason };
         error!(%group, cluster = %member.target.cluster(), "{fault}; the subscription ends");
         self.context.fail(fault);
-        self.context.stop.request(StopDeadline::after(self.options.drain_limit));
+        self.context.stop.request(StopDeadline::after(FENCED_STOP_TIMEOUT));
         self.reconnect(member, Duration::ZERO)
     }
 
     /// Replaces the client of a recreated topic. librdkafka would ignore the new leaders if their epochs are lower
     /// than those of the deleted topic.
     fn reopen_on_new_topic(&mut self, mut member: Member) -> Connecting {
-        self.drain(&mut member);
+        member.drain(member.assigned.drain_deadline());
         reset_for_new_topic(&member.assigned, member.control());
         self.context.shared.stats.rebuilds.increment();
         self.context.enter(Phase::Opening);
@@ -410,8 +420,7 @@ impl ClientDriver {
     /// Closes a member's client, waiting for up to `timeout`, and keeps its workers for a successor on the same cluster.
     fn reconnect(&mut self, member: Member, timeout: Duration) -> Connecting {
         let connecting = Connecting::new(member.target.clone(), member.switched);
-        let (client, pool) = member.into_parts();
-        self.closing.close(client, Instant::now() + timeout);
+        let pool = self.closing.close(member, StuckCalls::Release, Instant::now() + timeout);
         Connecting { resumes: true, pool: Some(Box::new(pool)), ..connecting }
     }
 
@@ -420,35 +429,15 @@ impl ClientDriver {
         let connecting = match state {
             ClientState::Connecting(connecting) => connecting,
             ClientState::Connected(mut connected) => {
-                self.drain(&mut connected.member);
                 if commit {
-                    connected.member.final_commit(self.drain_deadline());
+                    connected.member.finish();
+                } else {
+                    connected.member.drain(connected.member.assigned.drain_deadline());
                 }
                 self.reconnect(connected.member, Duration::ZERO)
             }
         };
         self.retired_pools.extend(connecting.pool.map(|pool| *pool));
-    }
-
-    /// Waits for running handlers, and commits.
-    fn finish(&self, member: &mut Member) {
-        self.drain(member);
-        member.final_commit(self.drain_deadline());
-    }
-
-    fn drain(&self, member: &mut Member) {
-        let handlers = member.drain(self.drain_deadline());
-        if handlers > 0 {
-            self.context.shared.stats.drain_timeouts.increment();
-            warn!(group = %self.context.group, cluster = %member.target.cluster(), handlers,
-                  "leaving the cluster while handlers still run; their records are not committed");
-        }
-    }
-
-    /// The drain timeout from now, which a later stop request can shorten.
-    fn drain_deadline(&self) -> impl Fn() -> Instant {
-        let (stop, timeout) = (&self.context.stop, Instant::now() + self.options.drain_limit);
-        move || stop.deadline().map_or(timeout, |deadline| timeout.min(deadline.handlers))
     }
 
     /// Returns the member's offsets if `next` turns broadcast on or off. Its successor stores offsets under another name,

@@ -31,16 +31,20 @@ impl AssignedPartitions {
         &self,
         partitions: &[i32],
         kind: AssignmentKind,
-        deadline: Instant,
+        deadline: &dyn Fn() -> Instant,
     ) -> bool {
         let Some((notifier, copy)) = self.notifier.as_ref().zip(self.copy()) else { return true };
         // The client is not polled meanwhile.
-        let timeout = deadline.saturating_duration_since(Instant::now()).min(self.drain_limit);
-        notifier.release(copy, partitions, kind, timeout)
+        let limit = Instant::now() + self.drain_limit;
+        let keep_waiting = || {
+            self.poll_loop().inspect(|poll_loop| poll_loop.refresh());
+            Instant::now() < deadline().min(limit)
+        };
+        notifier.release(copy, partitions, kind, &keep_waiting)
     }
 
     /// Like [`notify_released`](Self::notify_released), for all partitions.
-    pub(crate) fn notify_all_released(&self, kind: AssignmentKind, deadline: Instant) -> bool {
+    pub(crate) fn notify_all_released(&self, kind: AssignmentKind, deadline: &dyn Fn() -> Instant) -> bool {
         self.notify_released(&self.partitions_where(|_| true), kind, deadline)
     }
 
@@ -54,7 +58,7 @@ impl AssignedPartitions {
             state.assignment.as_ref().is_none_or(|epoch| epoch.progress().tracker.window_len() == 0)
         });
         self.set_notifications(&idle, Notification::OnDemand);
-        self.notify_released(&idle, AssignmentKind::Revoked, Instant::now() + self.drain_limit);
+        self.notify_released(&idle, AssignmentKind::Revoked, &self.drain_deadline());
     }
 
     /// Makes `Assigned` due for all partitions, when the group arrives on a migration's target.

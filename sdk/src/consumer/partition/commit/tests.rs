@@ -19,7 +19,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 
 /// Returns a member that has just been assigned partition 0.
 fn member(client: &Client) -> AssignedPartitions {
-    let shared = SubscriptionShared::new(Duration::ZERO, OffsetStores::default(), None);
+    let shared = SubscriptionShared::new(Some(Duration::ZERO), OffsetStores::default(), None);
     let assigned =
         AssignedPartitions::new(Origin::example(), Arc::new(shared), StartOffsetPolicy::default(), HOUR);
     assigned.assigned(client, &[0]);
