@@ -1,6 +1,10 @@
 //! Problems that a service learns of through its log and `Zms::health`.
 
-use std::{error::Error, sync::Arc, time::Duration};
+use std::{
+    error::Error,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use tokio::sync::mpsc;
 use tracing::Level;
@@ -100,6 +104,24 @@ async fn a_panic_of_the_poll_thread_fails_the_handles_probes() {
     cluster.push_event(0, Event::Panic);
     sub.ended().await.unwrap_err();
     assert!(!zms.health().is_alive() && !zms.health().is_ready());
+}
+
+#[tokio::test]
+async fn many_failures_give_one_short_warning_with_a_position() {
+    let log = Log::at(Level::WARN);
+    let (zms, cluster) = connect("outage", 1).await;
+    cluster.fill(0, 1);
+    let policy = RetryPolicy::new().attempts(u32::MAX).backoff(Duration::ZERO, Duration::ZERO);
+    let fail = |_| Err::<(), _>(format!("no database\r\n{}", "x".repeat(200_000)));
+    let began = Instant::now();
+    let sub = zms.subscribe("outage").retry(policy).handle_blocking(fail).await.unwrap();
+    eventually("it fails often", || sub.inspect().counts.failures > 50).await;
+    zms.close(TIMEOUT).await.unwrap();
+    let text = log.text();
+    let lines: Vec<_> = text.lines().filter(|line| line.contains("no database")).collect();
+    assert!(lines.len() as u64 <= 1 + began.elapsed().as_secs() / 10, "{} lines", lines.len());
+    assert!(lines[0].contains("group=outage cluster=a topic=orders partition=0 offset=0 attempt=1"));
+    assert!(lines[0].len() < 2_000 && lines[0].contains("more bytes"), "{}", lines[0]);
 }
 
 #[derive(Debug, thiserror::Error)]

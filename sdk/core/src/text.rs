@@ -1,6 +1,9 @@
-//! Formats counts for messages.
+//! Formats counts and untrusted text for messages.
 
 use std::fmt::Display;
+
+/// How much of an application's error the SDK passes on. An error often quotes its whole input.
+pub const MAX_REASON_BYTES: usize = 1024;
 
 /// Formats a count with its noun: `1 message`, `2 messages`, `3 entries`.
 pub fn plural(number: impl Display, noun: &str) -> String {
@@ -12,9 +15,36 @@ pub fn plural(number: impl Display, noun: &str) -> String {
     }
 }
 
+/// Escapes the characters by which a text could end a log line, or change how a terminal shows it.
+pub fn escaped(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for char in text.chars() {
+        let is_separator_or_bidi = matches!(char, '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
+        if char.is_control() || is_separator_or_bidi {
+            escaped.extend(char.escape_default());
+        } else {
+            escaped.push(char);
+        }
+    }
+    escaped
+}
+
+/// Prepares an application's error for the log: [escapes](escaped) it, and cuts it at [`MAX_REASON_BYTES`].
+pub fn excerpt(text: &str) -> String {
+    let (kept, rest) = text.split_at(text.floor_char_boundary(MAX_REASON_BYTES));
+    let kept = escaped(kept);
+    if rest.is_empty() { kept } else { format!("{kept}... ({})", plural(rest.len(), "more byte")) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_excerpt_is_one_short_line() {
+        assert_eq!(excerpt("a\u{1b}[31m\r\n\u{202e}\"ü\""), r#"a\u{1b}[31m\r\n\u{202e}"ü""#);
+        assert_eq!(excerpt(&"€".repeat(342)), format!("{}... (3 more bytes)", "€".repeat(341)));
+    }
 
     #[test]
     fn a_noun_agrees_with_its_count() {

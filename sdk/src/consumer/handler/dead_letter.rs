@@ -1,7 +1,7 @@
 //! Dead letters and the sink that publishes them.
 
 use bytes::Bytes;
-use zms_core::metadata::name::TopicName;
+use zms_core::{metadata::name::TopicName, text::MAX_REASON_BYTES};
 
 use super::{delivery::Delivery, stored_retry};
 use crate::message::{Header, Message};
@@ -45,8 +45,6 @@ impl DeadLetterError {
 
 /// The prefix of the headers that the SDK adds to a dead letter.
 const PREFIX: &str = "__zms.dlq.";
-/// The maximum size of the `error` header.
-const MAX_ERROR_LEN: usize = 1024;
 
 impl DeadLetter {
     /// Builds the dead letter for a delivery. Earlier dead-letter headers are replaced, so a replayed message that
@@ -86,7 +84,7 @@ fn failure_headers(delivery: &Delivery, error: &str, times: u64) -> impl Iterato
         ("timestamp", timestamp),
         ("group", Some(delivery.group().to_string())),
         ("attempts", Some(delivery.attempt().to_string())),
-        ("error", Some(truncate(error).to_owned())),
+        ("error", Some(error[..error.floor_char_boundary(MAX_REASON_BYTES)].to_owned())),
         ("times", Some(times.to_string())),
     ];
     values.into_iter().filter_map(|(name, value)| {
@@ -96,11 +94,6 @@ fn failure_headers(delivery: &Delivery, error: &str, times: u64) -> impl Iterato
 
 fn parse_count(text: &[u8]) -> u64 {
     std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
-}
-
-fn truncate(text: &str) -> &str {
-    let end = (0..=MAX_ERROR_LEN.min(text.len())).rev().find(|&end| text.is_char_boundary(end));
-    &text[..end.unwrap_or(0)]
 }
 
 #[cfg(test)]
@@ -172,6 +165,6 @@ mod tests {
     #[test]
     fn long_errors_are_cut_between_characters() {
         let cut = own(&letter(&Message::new("paid"), &"€".repeat(5000)), "error").unwrap();
-        assert_eq!(cut, "€".repeat(MAX_ERROR_LEN / 3));
+        assert_eq!(cut, "€".repeat(MAX_REASON_BYTES / 3));
     }
 }

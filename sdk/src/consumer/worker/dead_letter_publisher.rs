@@ -8,7 +8,7 @@ use std::{
 use tracing::warn;
 use zms_core::{
     metadata::name::{GroupName, TopicName},
-    text::plural,
+    text::{excerpt, plural},
 };
 
 use super::retry_store::RetryStore;
@@ -103,7 +103,7 @@ impl DeadLetterPublisher {
         if attempt.failures == 0
             && let Some(not_logged) = self.published_log.pass()
         {
-            let reason = attempt.reason;
+            let reason = excerpt(attempt.reason);
             log_of!(warn, attempt.delivery, to = %topic, reason, not_logged, "sending the message to the dead-letter topic");
         }
         let letter = DeadLetter::new(topic, attempt.delivery, attempt.reason);

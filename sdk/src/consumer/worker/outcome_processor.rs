@@ -2,7 +2,7 @@
 
 use std::{any::Any, sync::Arc, time::Duration};
 
-use zms_core::consumer::tracker::Completed;
+use zms_core::{consumer::tracker::Completed, text::excerpt};
 
 use super::{
     batch_slice::{PendingDeadLetter, QueuedMessage},
@@ -49,6 +49,7 @@ pub(crate) struct OutcomeProcessor {
     /// The limit for one attempt.
     pub(super) timeout: Option<Duration>,
     retry: RetryPolicy,
+    failed: LogThrottle,
     overrun: LogThrottle,
     late: LogThrottle,
     skipped: LogThrottle,
@@ -70,6 +71,7 @@ impl OutcomeProcessor {
             limiter,
             timeout,
             retry,
+            failed: throttle(),
             overrun: throttle(),
             late: throttle(),
             skipped: throttle(),
@@ -117,8 +119,8 @@ impl OutcomeProcessor {
         }
         self.stats.failures.increment();
         let reason = match &outcome {
-            Outcome::DeadLetter(reason) | Outcome::Permanent(reason) => Some(reason.clone()),
-            _ => reason,
+            Outcome::DeadLetter(reason) | Outcome::Permanent(reason) => reason.clone(),
+            _ => reason.unwrap_or_else(|| DEFAULT_REASON.to_owned()),
         };
         match self.retry.decide(message.attempt(), &outcome, fastrand::u64(..)) {
             RetryDecision::Done => self.complete(message, guard, worker),
@@ -128,7 +130,7 @@ impl OutcomeProcessor {
                     log_of!(
                         warn,
                         message.delivery(),
-                        reason,
+                        reason = excerpt(&reason),
                         not_logged,
                         "message skipped after its last attempt"
                     );
@@ -137,7 +139,7 @@ impl OutcomeProcessor {
             }
             RetryDecision::DeadLetter => return publish(reason, None),
             RetryDecision::Retry { delay, .. } if self.retry.has_retry_topic => {
-                log_of!(debug, message.delivery(), reason, "handler failed");
+                self.log_failure(message, false, &reason);
                 let next = NextAttempt { due_ms: ms_after(unix_ms(), delay), failed: message.attempt() };
                 return publish(reason, Some(next));
             }
@@ -195,9 +197,8 @@ impl OutcomeProcessor {
         }
     }
 
-    fn record_failure(&self, message: QueuedMessage<'_>, blocks: bool, reason: Option<String>) {
-        let reason = reason.unwrap_or_else(|| DEFAULT_REASON.to_owned());
-        log_of!(debug, message.delivery(), reason, "handler failed");
+    fn record_failure(&self, message: QueuedMessage<'_>, blocks: bool, reason: String) {
+        self.log_failure(message, blocks, &reason);
         if blocks && message.assignment().mark_blocked(message.offset()) {
             self.stats.blocked.increment();
             if let Some(not_logged) = self.blocked.pass() {
@@ -205,7 +206,7 @@ impl OutcomeProcessor {
                     warn,
                     message.delivery(),
                     attempts = message.attempt(),
-                    reason,
+                    reason = excerpt(&reason),
                     not_logged,
                     "retries exhausted; still retrying, and messages ordered after this one are blocked"
                 );
@@ -214,9 +215,27 @@ impl OutcomeProcessor {
         let failing = FailingRecord { offset: message.offset(), attempts: message.attempt(), reason };
         message.assignment().set_failing(failing);
     }
+
+    /// Logs an attempt that will be repeated. Every attempt counts for the throttle, so a message whose first
+    /// failure was suppressed is still named if it keeps failing.
+    fn log_failure(&self, message: QueuedMessage<'_>, blocks: bool, reason: &str) {
+        let (delivery, attempt) = (message.delivery(), message.attempt());
+        // A message that blocks has a warning of its own.
+        if !blocks && let Some(not_logged) = self.failed.pass() {
+            log_of!(
+                warn,
+                delivery,
+                attempt,
+                reason = excerpt(reason),
+                not_logged,
+                "handler failed; retrying"
+            );
+        } else {
+            log_of!(debug, delivery, attempt, reason = excerpt(reason), "handler failed");
+        }
+    }
 }
 
-fn publish(reason: Option<String>, retry: Option<NextAttempt>) -> NextAction {
-    let reason = reason.unwrap_or_else(|| DEFAULT_REASON.to_owned());
+fn publish(reason: String, retry: Option<NextAttempt>) -> NextAction {
     NextAction::Publish(PendingDeadLetter { reason, failures: 0, retry })
 }
