@@ -100,6 +100,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
             .and_then(|secondary| callback_problem(secondary.view().assigned.clone())),
         migration.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),
         joining,
+        assigned.as_ref().and_then(|assigned| assigned.assignment_problem.lock().clone()),
         outage.map(|since| Cause::RegistryAway { since }),
         stale.map(|reason| Cause::StaleRoute { reason }),
         stalled.then_some(Cause::Stalled { since: seen.1 }),

@@ -47,8 +47,8 @@ use crate::{
         },
     },
     engine::{
-        AssignmentListener, ConsumerControl, EngineError, FailureKind, FetchObstacle, Start,
-        prefetch_budget::PrefetchBudget,
+        AssignmentListener, ConsumerControl, EngineError, FailureKind, FetchObstacle, OwnershipDeadline,
+        Start, prefetch_budget::PrefetchBudget,
     },
 };
 
@@ -127,6 +127,10 @@ pub(crate) struct AssignedPartitions {
     pub(crate) has_stored_offsets: bool,
     /// Why partitions are waiting for those offsets, if the callback has failed or is stuck.
     pub(crate) stored_offsets_problem: Mutex<Option<Cause>>,
+    /// Set while partitions of the topic have no owner in the group, or while that cannot be checked.
+    pub(crate) assignment_problem: Mutex<Option<Cause>>,
+    /// The deadline of each partition's latest assignment.
+    owned_until: Mutex<BTreeMap<i32, Option<Arc<OwnershipDeadline>>>>,
     /// How long a revocation waits for running handlers.
     pub(crate) drain_limit: Duration,
     poll_loop: Mutex<Option<Weak<dyn PollLoop>>>,
@@ -235,6 +239,8 @@ impl AssignedPartitions {
             notifier: None,
             has_stored_offsets: false,
             stored_offsets_problem: Mutex::default(),
+            assignment_problem: Mutex::default(),
+            owned_until: Mutex::default(),
             drain_limit,
             poll_loop: Mutex::default(),
             overdue_at_shutdown: AtomicUsize::new(0),
@@ -474,7 +480,9 @@ impl AssignedPartitions {
         }
         let (origin, gauge) = (Arc::clone(&self.origin), Arc::clone(&self.shared.gauge));
         let log_id = self.copy().unwrap_or(self.named_copy).log_id(partition);
-        Arc::new(PartitionEpoch::new(origin, partition, &log_id, gauge, tracker))
+        let mut epoch = PartitionEpoch::new(origin, partition, &log_id, gauge, tracker);
+        epoch.owned_until = self.owned_until.lock().get(&partition).cloned().flatten();
+        Arc::new(epoch)
     }
 
     /// Stops and removes partitions under one lock, so no queued work starts once they are gone from inspections.
@@ -522,6 +530,8 @@ impl AssignmentListener for AssignedPartitions {
         let paused = self.shared.pauses.current();
         let (mut assignments, mut pause) = (Vec::new(), Vec::new());
         for &partition in partitions {
+            let owned_until = control.ownership_deadline(partition);
+            self.owned_until.lock().insert(partition, owned_until);
             let assignment = starts.get(&partition).map(|start| self.open(partition, start.clone()));
             assignments.extend(assignment.clone());
             let mut state = PartitionState::new(assignment, hold.or_else(|| paused.reason(partition)));

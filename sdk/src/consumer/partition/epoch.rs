@@ -8,7 +8,7 @@ use std::{
         atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering::Relaxed},
     },
     task::Waker,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -29,8 +29,11 @@ use crate::{
         },
         status::{counts::Gauge, inspection::FailingRecord},
     },
-    engine::Records,
+    engine::{OwnershipDeadline, Records},
 };
+
+/// How often a waiting message looks whether the brokers have confirmed its partition's owner.
+const OWNERSHIP_RECHECK: Duration = Duration::from_millis(200);
 
 /// One period of ownership of a partition, from its assignment to its revocation.
 ///
@@ -41,6 +44,8 @@ pub(crate) struct PartitionEpoch {
     pub(crate) partition: i32,
     log_id: Arc<str>,
     pub(crate) epoch: Epoch,
+    /// `None` if the partition cannot be taken from the member.
+    pub(crate) owned_until: Option<Arc<OwnershipDeadline>>,
     /// The buffered messages of the whole subscription, and of this epoch.
     gauge: Arc<Gauge>,
     held: Gauge,
@@ -100,6 +105,7 @@ impl PartitionEpoch {
             partition,
             log_id: log_id.into(),
             epoch: tracker.epoch(),
+            owned_until: None,
             gauge,
             held: Gauge::default(),
             progress: Mutex::new(Progress {
@@ -182,6 +188,11 @@ impl PartitionEpoch {
     /// Starts a run, unless the epoch is stopped.
     pub(crate) fn begin(self: &Arc<Self>) -> Option<RunGuard> {
         self.runs.enter().then(|| RunGuard { epoch: Arc::clone(self), is_publishing: false })
+    }
+
+    /// Returns the time for which no call may start, if the group may have evicted the member.
+    pub(crate) fn ownership_wait(&self) -> Option<Duration> {
+        self.owned_until.as_ref()?.has_passed(Instant::now()).then_some(OWNERSHIP_RECHECK)
     }
 
     /// Returns the number of runs in progress.

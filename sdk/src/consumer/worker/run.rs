@@ -159,11 +159,11 @@ impl WorkerRun {
         }
     }
 
-    /// Takes back the call that [`next`](Self::next) has begun, if its message has been paused since. The
-    /// handler must not have got the message yet.
+    /// Takes back the call that [`next`](Self::next) has begun, if its message has been paused since, or
+    /// may belong to another member by now. The handler must not have got the message yet.
     #[cfg(feature = "tower")]
     pub(super) fn retract_if_paused(&mut self) -> bool {
-        let is_paused = self.count_unpaused(1) == 0;
+        let is_paused = self.count_unpaused(1) == 0 || self.awaits_ownership();
         if is_paused {
             self.end_call();
         }
@@ -311,10 +311,17 @@ impl WorkerRun {
     /// Returns how many of `max` messages may be handled now. `None` ends the run.
     fn permit(&mut self, max: usize) -> Option<usize> {
         let max = if self.pauses.is_any() { self.count_unpaused(max) } else { max };
-        if self.slices.is_empty() || max == 0 {
+        if self.slices.is_empty() || max == 0 || self.awaits_ownership() {
             return None;
         }
         self.processor.limiter.permits(max).inspect_err(|until| self.throttled_until = Some(*until)).ok()
+    }
+
+    /// Returns `true`, and delays the rest of the run, if the group may have evicted the member.
+    fn awaits_ownership(&mut self) -> bool {
+        let wait = self.slices.front().and_then(|slice| slice.assignment().ownership_wait());
+        self.retry_delay = self.retry_delay.max(wait);
+        wait.is_some()
     }
 
     /// Returns how many of the first `max` messages precede the first paused one.

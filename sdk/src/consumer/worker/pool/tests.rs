@@ -30,7 +30,7 @@ use crate::{
             worker_status::{Running, WorkerStatus},
         },
     },
-    engine::RecordsBuilder,
+    engine::{OwnershipDeadline, RecordsBuilder},
     util::wait::await_that,
 };
 
@@ -150,6 +150,28 @@ fn a_waiting_key_is_one_entry_until_its_assignment_ends() {
         (purged + fixture.stats.snapshot().dropped, fixture.lanes(), fixture.gauge.load())
             == (2, 0, Load::default())
     });
+}
+
+#[test]
+fn queued_messages_wait_while_the_member_may_have_been_evicted() {
+    let (deadline, attempts) = (Arc::new(OwnershipDeadline::new()), Arc::new(AtomicUsize::new(0)));
+    let (passing, seen) = (Arc::clone(&deadline), Arc::clone(&attempts));
+    let mut fixture = TestPool::new(Ordering::Partition, 1, move |delivery| {
+        seen.fetch_add(delivery.attempt() as usize, SeqCst);
+        if delivery.offset() == 0 {
+            passing.set(None);
+        }
+        Outcome::Done
+    });
+    Arc::get_mut(&mut fixture.assignment).unwrap().owned_until = Some(Arc::clone(&deadline));
+    deadline.set(Some(Instant::now() + TIMEOUT));
+    fixture.add(0..3);
+    fixture.pool.submit();
+    fixture.wait("the run has ended", |it| attempts.load(SeqCst) > 0 && it.assignment.running() == 0);
+    assert_eq!(attempts.load(SeqCst), 1);
+    deadline.set(Some(Instant::now() + TIMEOUT));
+    fixture.wait("all are done", |fixture| fixture.stats.snapshot().handled == 3);
+    assert_eq!(attempts.load(SeqCst), 3, "the wait uses no attempt");
 }
 
 #[test]

@@ -111,6 +111,10 @@ impl InFlight {
             message.discard();
             return None;
         };
+        if let Some(wait) = message.slice.assignment().ownership_wait() {
+            message.reschedule(Some(guard), Some(wait));
+            return None;
+        }
         if message.slice.first().attempt() > 1 {
             message.pool.processor.stats.retries.increment();
         }
