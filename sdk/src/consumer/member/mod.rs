@@ -1,6 +1,7 @@
 //! The poll loop of one Kafka client.
 
 mod added_partitions;
+mod assignment_check;
 mod backpressure;
 mod barrier;
 mod barrier_check;
@@ -17,6 +18,7 @@ mod retry_topic_check;
 mod seek;
 pub(crate) mod start_offset_lookup;
 mod stored_offsets;
+mod temporary_member;
 
 use std::{
     sync::Arc,
@@ -33,6 +35,7 @@ use zms_core::{
 
 use self::{
     added_partitions::AddedPartitions,
+    assignment_check::AssignmentCheck,
     barrier::BarrierGate,
     barrier_check::BarrierCheck,
     connect::OpenedClient,
@@ -117,6 +120,7 @@ pub(crate) struct Member {
     metadata: metadata::MetadataRefresh,
     gate: BarrierGate,
     added_partitions: AddedPartitions,
+    assignment_check: AssignmentCheck,
     retry_topic_check: RetryTopicCheck,
 }
 
@@ -155,7 +159,8 @@ impl Member {
             track_logs_at: now,
             metadata: metadata::MetadataRefresh::new(now),
             gate: BarrierGate::new(now),
-            added_partitions: AddedPartitions::new(now),
+            added_partitions: AddedPartitions::default(),
+            assignment_check: AssignmentCheck::new(now),
             retry_topic_check: RetryTopicCheck::new(now),
         }
     }
@@ -173,8 +178,6 @@ impl Member {
         options: &Options,
         directive: PollDirective,
     ) -> PollDirective {
-        self.added_partitions.is_one_of_several =
-            options.is_one_of_several && !options.mode.is_manual_assign() && !self.target.route.broadcast;
         let has_changed =
             self.gate.update(latest, &self.assigned, &mut self.added_partitions, |barriers| BarrierCheck {
                 barriers,
@@ -220,9 +223,15 @@ impl Member {
             self.track_progress();
         }
         self.commit_if_due(directive);
-        if self.failure().is_none() {
+        let has_errors = self.failure().is_some();
+        if directive.hold != Some(PauseReason::Leaving) {
+            self.assignment_check.poll(&mut *self.client, &self.assigned, &self.lookup_clients, has_errors);
+        }
+        if !has_errors {
             self.metadata.poll(&mut *self.client, &self.target, &self.assigned);
-            self.added_partitions.poll(&mut *self.client, &self.lookup_clients);
+            if self.added_partitions.poll(&mut *self.client) {
+                self.assignment_check.expedite();
+            }
             if let Some(store) = self.pool.retry_store().filter(|_| self.target.placement.handled) {
                 self.retry_topic_check.poll(&self.assigned, &self.lookup_clients, store);
             }

@@ -142,7 +142,7 @@ pub enum Cause {
     },
     /// Partitions have records, or cannot be read, and have not advanced for
     /// [`stuck_after`](crate::Subscriber::stuck_after), but at least for 10 s. Paused partitions do not count,
-    /// nor do those that another cause names.
+    /// nor do those that another cause names. Partitions that no member of the group owns are reported sooner.
     NoProgress {
         /// The affected partitions, in ascending order.
         partitions: Vec<i32>,
