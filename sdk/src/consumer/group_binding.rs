@@ -157,7 +157,13 @@ impl SubscriptionControl {
     }
 
     fn others(&self) -> impl ExactSizeIterator<Item = &SubscriptionContext> {
-        self.0[1..].iter().map(AsRef::as_ref)
+        self.in_use()[1..].iter().map(AsRef::as_ref)
+    }
+
+    /// Returns the contexts without that of a retry topic which has turned out not to exist.
+    fn in_use(&self) -> &[Arc<SubscriptionContext>] {
+        let is_absent = self.first().retries.as_ref().is_some_and(|store| store.exists.get() == Some(&false));
+        if is_absent { self.own() } else { &self.0 }
     }
 
     /// Returns the contexts without that of the retry topic, which belongs to another group.
@@ -186,7 +192,7 @@ impl SubscriptionControl {
     }
 
     fn with_retry_reader(&self, own: impl Iterator<Item = Health>) -> Health {
-        let reader = self.0[self.own().len()..].iter().map(|context| retry_health::health(context));
+        let reader = self.in_use()[self.own().len()..].iter().map(|context| retry_health::health(context));
         own.chain(reader).fold(Health::Healthy, combine::health)
     }
 
@@ -206,7 +212,7 @@ impl SubscriptionControl {
     }
 
     pub(crate) fn figures_by_topic(&self) -> impl Iterator<Item = GroupMetrics> {
-        self.0.iter().map(|context| GroupMetrics::of(context))
+        self.in_use().iter().map(|context| GroupMetrics::of(context))
     }
 
     /// Returns the fault that ended the subscription, if any.

@@ -64,6 +64,11 @@ pub(crate) fn times_of(record: &Record<'_>, fetched_ms: u64) -> Option<RecordTim
     Some(RecordTimes { due_ms, stored_ms: stored_ms.unwrap_or(fetched_ms), fetched_ms })
 }
 
+/// Returns the topic that a record of a retry topic has come from, or `None` if the SDK has not written it.
+pub(crate) fn topic_of(record: &Record<'_>) -> Option<TopicName> {
+    field(record.headers, "topic")
+}
+
 fn field<T: FromStr>(headers: Headers<'_>, name: &str) -> Option<T> {
     let header = headers.iter().find(|header| header.name.strip_prefix(PREFIX) == Some(name))?;
     std::str::from_utf8(header.value?).ok()?.parse().ok()

@@ -17,8 +17,13 @@ pub(super) struct RetryReader {
 }
 
 impl RetryReader {
-    /// Takes the reader's binding and half of the buffer, if the group has a retry topic.
-    pub(super) fn split_off(group: &mut GroupBinding, options: &mut Options) -> Result<Option<Self>, String> {
+    /// Takes the reader's binding and half of the buffer, if the group has a retry topic. `others` are the
+    /// bindings of the group's further topics.
+    pub(super) fn split_off(
+        group: &mut GroupBinding,
+        others: &[GroupBinding],
+        options: &mut Options,
+    ) -> Result<Option<Self>, String> {
         let binding = group.retries.take().filter(|_| !group.route.borrow().broadcast);
         if options.retry.has_retry_topic {
             check_policy(options)?;
@@ -29,7 +34,12 @@ impl RetryReader {
         let Some((binding, sender)) = binding.zip(group.dead_letters.clone()) else { return Ok(None) };
         options.buffer.messages = options.buffer.messages.div_ceil(2);
         options.buffer.bytes = options.buffer.bytes.div_ceil(2);
-        let store = Arc::new(RetryStore::new(binding.route.borrow().topic.clone(), sender));
+        let routes = std::iter::once(&*group).chain(others).map(|part| part.route.clone()).collect();
+        let store = Arc::new(RetryStore::new(binding.route.borrow().topic.clone(), routes, sender));
+        let is_registered = group.registry.as_ref().is_none_or(|registry| !registry.is_direct);
+        if is_registered || options.retry.has_retry_topic {
+            store.exists.get_or_init(|| true);
+        }
         Ok(Some(Self { binding: *binding, options: reader_options(options.clone(), group), store }))
     }
 }

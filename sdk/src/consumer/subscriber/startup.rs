@@ -51,7 +51,7 @@ pub(super) fn start(
         ));
     }
     check_start_offsets(&binding, &options).map_err(|reason| invalid(format!("start_offsets {reason}")))?;
-    let reader = RetryReader::split_off(&mut binding, &mut options).map_err(invalid)?;
+    let reader = RetryReader::split_off(&mut binding, &others, &mut options).map_err(invalid)?;
     let options = options.for_each_of(1 + others.len()).map_err(invalid)?;
     let mut limiter =
         HandlerLimiter::new(options.rate().map_err(invalid)?, options.adaptive().map_err(invalid)?.as_ref());

@@ -55,6 +55,15 @@ impl DueRule {
                 let usual = times.map_or(handle_at(0), |times| store.layout().step(record.partition, times));
                 // A copy with the same due time goes to the new cluster, so that nothing waits for the retry.
                 let aside = times.unwrap_or(RecordTimes { due_ms: 0, stored_ms: 0, fetched_ms }).step_aside();
+                // Only a member that reads its topic may handle a retry. Each copy goes to another partition,
+                // so it reaches such a member in the end.
+                let is_for_other_member =
+                    || stored_retry::topic_of(record).is_some_and(|topic| !store.is_for_this_member(&topic));
+                let usual = if !usual.stores_again && is_for_other_member() {
+                    Step { at_ms: usual.at_ms.max(aside.at_ms), ..aside }
+                } else {
+                    usual
+                };
                 let steps = [(!when.is_paused).then_some(usual), when.is_urgent.then_some(aside)];
                 steps.into_iter().flatten().min_by_key(|step| step.at_ms)
             }

@@ -186,13 +186,19 @@ impl InFlightDeadLetter {
         };
         let mut publish_delay = pool.processor.process_dead_letter(message.first(), &guard, &attempt, result);
         let is_move = attempt.is_move();
+        let may_run = pool
+            .processor
+            .publisher
+            .retries
+            .as_ref()
+            .is_none_or(|store| store.is_for_this_member(delivery.topic()));
         // If the assignment has stopped, its retries are gone and must not delay the next assignment's messages.
         let retry_delay = retry_delay.filter(|_| !guard.is_stopped());
         drop((guard, delivery));
         let unpublished = if let Some(delay) = &mut publish_delay {
             let due_in =
                 dead_letter.retry.map(|next| Duration::from_millis(next.due_ms.saturating_sub(unix_ms())));
-            if let Some(due_in) = due_in.filter(|due_in| due_in <= delay) {
+            if let Some(due_in) = due_in.filter(|due_in| may_run && due_in <= delay) {
                 // The retry is due before it could be sent again, so it runs from memory.
                 *delay = due_in;
                 if !is_move {

@@ -3,16 +3,19 @@
 use std::{
     collections::BTreeMap,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicUsize, Ordering::Relaxed},
     },
     time::{Duration, Instant},
 };
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
+use tracing::warn;
 use zms_core::{
     consumer::retry_topic::{Layout, PARTITIONS},
     metadata::name::TopicName,
+    routing::route::GroupRoute,
 };
 
 use crate::{
@@ -31,10 +34,17 @@ const PATIENCE: Duration = Duration::from_secs(10);
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a failure is reported unless a later send succeeds. This exceeds the default maximum backoff.
 const REPORT_FOR: Duration = Duration::from_secs(60);
+/// A retry of another topic is reported when it is this late. By then it has been offered to every partition
+/// about twice.
+const UNCLAIMED_AFTER_MS: u64 = 60_000;
 
 /// Shared by all poll loops and workers of a subscription.
 pub(crate) struct RetryStore {
     pub(crate) topic: TopicName,
+    /// Unset while the brokers have yet to say whether a topic exists that the subscription has not asked for.
+    pub(crate) exists: OnceLock<bool>,
+    /// The routes of the subscription's own topics.
+    routes: Vec<watch::Receiver<Arc<GroupRoute>>>,
     /// The handle's sender. An application's own sink gets only dead letters.
     sender: Arc<dyn DeadLetterSink>,
     partitions: AtomicUsize,
@@ -51,6 +61,8 @@ struct State {
     searched_at: Option<Instant>,
     /// The last result, if it was a failure.
     failure: Option<(DeadLetterError, Instant)>,
+    /// The topic of the last late retry that this member has passed on, and the time of that.
+    unclaimed: Option<(TopicName, Instant)>,
     /// The descriptions of the topic's unsuitable settings.
     setting_faults: Vec<String>,
 }
@@ -63,10 +75,21 @@ struct PendingSend {
 }
 
 impl RetryStore {
-    pub(crate) fn new(topic: TopicName, sender: Arc<dyn DeadLetterSink>) -> Self {
+    pub(crate) fn new(
+        topic: TopicName,
+        routes: Vec<watch::Receiver<Arc<GroupRoute>>>,
+        sender: Arc<dyn DeadLetterSink>,
+    ) -> Self {
         // Members that start together must not all begin with the same partition.
         let turn = AtomicUsize::new(fastrand::usize(..PARTITIONS));
-        Self { topic, sender, partitions: AtomicUsize::new(PARTITIONS), turn, state: Mutex::default() }
+        let partitions = AtomicUsize::new(PARTITIONS);
+        Self { topic, exists: OnceLock::new(), routes, sender, partitions, turn, state: Mutex::default() }
+    }
+
+    /// Returns whether the handler may get a retry from `origin`. A group's members can have different topics,
+    /// as in a deploy that adds one. A record that the SDK has not written has the retry topic as its origin.
+    pub(super) fn is_for_this_member(&self, origin: &TopicName) -> bool {
+        *origin == self.topic || self.routes.iter().any(|route| route.borrow().topic == *origin)
     }
 
     pub(super) fn layout(&self) -> Layout {
@@ -89,7 +112,9 @@ impl RetryStore {
         let failure = state.is_unreachable().then(unreachable).or_else(|| Some(recent?.0.clone()));
         let topic = &self.topic;
         let failure = failure.map(|error| format!("retries wait in memory, and not in {topic}: {error}"));
-        failure.into_iter().chain(state.setting_faults.iter().cloned()).collect()
+        let unclaimed = state.unclaimed.as_ref().filter(|(_, at)| at.elapsed() < REPORT_FOR);
+        let unclaimed = unclaimed.map(|(origin, _)| self.describe_unclaimed(origin));
+        failure.into_iter().chain(unclaimed).chain(state.setting_faults.iter().cloned()).collect()
     }
 
     /// Sends a retry without blocking. Calls `done` exactly once, on any thread, possibly before returning.
@@ -105,6 +130,11 @@ impl RetryStore {
         drop(state);
 
         let now_ms = unix_ms();
+        if now_ms.saturating_sub(next.due_ms) >= UNCLAIMED_AFTER_MS
+            && !self.is_for_this_member(delivery.topic())
+        {
+            self.report_unclaimed(delivery);
+        }
         // The due time was rounded up by a millisecond, which must not select another partition.
         let remaining_ms = next.due_ms.saturating_sub(now_ms + 1);
         let turn = self.turn.fetch_add(usize::from(remaining_ms <= Layout::HORIZON_MS), Relaxed);
@@ -113,6 +143,21 @@ impl RetryStore {
         let store = Arc::clone(self);
         let finish = Box::new(move |result| store.finish(id, result));
         self.sender.bury(DeadLetter { topic: self.topic.clone(), message }, finish);
+    }
+
+    fn report_unclaimed(&self, retry: &Delivery) {
+        let previous = self.state.lock().unclaimed.replace((retry.topic().clone(), Instant::now()));
+        if previous.is_none_or(|(_, at)| at.elapsed() >= REPORT_FOR) {
+            warn!(group = %retry.group(), "{}", self.describe_unclaimed(retry.topic()));
+        }
+    }
+
+    fn describe_unclaimed(&self, origin: &TopicName) -> String {
+        format!(
+            "{} holds overdue retries of topic {origin}, which this member does not read; they stay there until a \
+             member of the group reads {origin}",
+            self.topic
+        )
     }
 
     fn finish(&self, id: u64, result: Result<(), DeadLetterError>) {

@@ -4,6 +4,7 @@
 
 mod assignor;
 mod new_member;
+mod retry_topic_search;
 mod settings;
 
 use std::{
@@ -42,12 +43,15 @@ use crate::{
     },
     engine::{Engine, EngineError, FailureKind, Membership},
     routing::PeerReader,
+    util::background::BackgroundQuery,
 };
 
 /// The longest time between two polls while no client is open.
 const CONNECTING_POLL: Duration = Duration::from_millis(50);
 /// The shutdown timeout of a fenced member. Its successor owns its partitions already, so it must not wait long.
 const FENCED_STOP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a reader without a retry topic. The end of its search wakes it.
+const DORMANT_POLL: Duration = Duration::from_secs(10);
 /// A client that has worked for this long resets the backoff after fatal errors.
 const BACKOFF_RESET: Duration = Duration::from_secs(60);
 
@@ -67,6 +71,7 @@ pub(crate) struct ClientDriver {
     /// Set if the last poll had to wait for a backoff, a lookup or a closing client before it could open one.
     open_due: Option<Instant>,
     pending_settings: Option<PendingSettings>,
+    retry_topic_search: Option<BackgroundQuery<()>>,
     assignor_hints: Arc<AssignorHints>,
     is_secondary: bool,
     /// The brokers have refused a client with the short session of a new member.
@@ -139,6 +144,7 @@ impl ClientDriver {
             open_failure: None,
             open_due: None,
             pending_settings: None,
+            retry_topic_search: None,
             assignor_hints: Arc::new(AssignorHints::new(peers)),
             is_secondary: false,
             needs_configured_session: false,
@@ -290,6 +296,10 @@ impl ClientDriver {
             seek.reject(&self.context.group);
         }
         let now = Instant::now();
+        if self.awaits_retry_topic(&connecting.target.route) {
+            self.open_due = Some(now + DORMANT_POLL);
+            return ClientState::Connecting(connecting);
+        }
         let join = if self.needs_configured_session || self.options.mode.is_manual_assign() {
             Join::AsConfigured
         } else {
