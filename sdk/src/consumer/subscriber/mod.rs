@@ -500,7 +500,8 @@ impl Subscriber {
     /// For a group member this is Kafka's `group.instance.id`. An instance that restarts within `session.timeout.ms`
     /// gets its partitions back without a rebalance. It does not leave the group on shutdown, so its partitions stay
     /// idle until that timeout. If two instances use the same id, the earlier one ends with
-    /// [`Fault::Fenced`](crate::consumer::Fault::Fenced).
+    /// [`Fault::Fenced`](crate::consumer::Fault::Fenced). With `group.protocol=consumer` the earlier one
+    /// continues instead, and the later one is [failed](crate::status::Health::Failed) until the id is free.
     ///
     /// A broadcast subscription commits its offsets under the group id `<group>.<id>`.
     #[must_use]
