@@ -1,14 +1,15 @@
 //! The settings of an admin client that acts for a producer or a consumer.
 
-use zms_core::metadata::{ClusterSpec, property::is_security};
+use zms_core::metadata::{
+    ClusterSpec,
+    property::{alias::canonical, is_security},
+};
 
 /// Adds a client's `own` security properties to `cluster`, so that an admin client logs in as it does.
 pub(crate) fn admin_spec(cluster: &ClusterSpec, own: &[(String, String)]) -> ClusterSpec {
-    const MECHANISM: &str = "sasl.mechanism";
     let mut spec = cluster.clone();
     for (name, value) in own.iter().filter(|(name, _)| is_security(name)) {
-        // This property has two spellings.
-        spec.properties.retain(|known, _| !(known.starts_with(MECHANISM) && name.starts_with(MECHANISM)));
+        spec.properties.retain(|known, _| canonical(known) != canonical(name));
         spec.properties.insert(name.clone(), value.clone());
     }
     spec

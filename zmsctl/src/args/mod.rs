@@ -5,6 +5,7 @@ pub(crate) mod removal;
 use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
+use zms_core::metadata::property::alias::canonical;
 use zms_sdk::{
     ClusterName,
     admin::{Admin, AdminError, Format, GrayRelease, Safety},
@@ -106,17 +107,25 @@ impl GrayReleaseChangeArgs {
     }
 }
 
-/// Removes the `unset` keys from `settings`, then inserts the `set` pairs.
+/// Removes the `unset` keys from `settings`, then inserts the `set` pairs. Both apply to every name of a
+/// property, because clients would use only one of its values.
 pub(crate) fn update_settings(
     settings: &mut BTreeMap<String, String>,
     set: &[(String, String)],
     unset: &[String],
 ) {
-    for name in unset.iter().filter(|name| !settings.contains_key(*name)) {
-        note(&format!("warning: {name} is not set, so there is nothing to remove"));
+    let remove = |settings: &mut BTreeMap<String, String>, name: &str| {
+        settings.extract_if(.., |known, _| canonical(known) == canonical(name)).count()
+    };
+    for name in unset {
+        if remove(settings, name) == 0 {
+            note(&format!("warning: {name} is not set, so there is nothing to remove"));
+        }
     }
-    settings.retain(|name, _| !unset.contains(name));
-    settings.extend(set.iter().cloned());
+    for (name, value) in set {
+        remove(settings, name);
+        settings.insert(name.clone(), value.clone());
+    }
 }
 
 /// Parses `name=value`.
@@ -147,4 +156,18 @@ pub(crate) struct WindowArgs {
     /// at least twice the consumers' commit interval. [default: 10s at first, growing to 1m]
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     pub(crate) window: Option<Duration>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_is_replaced_and_removed_under_any_of_its_names() {
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let mut settings = [pair("sasl.mechanisms", "GSSAPI"), pair("linger.ms", "5")].into();
+        let set = [pair("sasl.mechanism", "PLAIN")];
+        update_settings(&mut settings, &set, &["queue.buffering.max.ms".to_owned()]);
+        assert_eq!(settings, BTreeMap::from(set));
+    }
 }

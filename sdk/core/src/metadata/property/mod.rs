@@ -3,6 +3,8 @@
 //! Registry data is untrusted. An unlisted property is dropped with a reason instead of causing an error, so that one
 //! bad line cannot stop a working service. The list does not restrict a service's own configuration.
 
+#[doc(hidden)]
+pub mod alias;
 pub mod combination;
 pub mod value;
 
