@@ -117,6 +117,7 @@ func (s *confluent) consume(handle func([]byte)) {
 	consumer, err := kafka.NewConsumer(&kafka.ConfigMap{
 		"bootstrap.servers": s.Bootstrap, "group.id": s.Group, "auto.offset.reset": "earliest",
 		"partition.assignment.strategy": "cooperative-sticky", "fetch.queue.backoff.ms": 10,
+		"check.crcs": true,
 	})
 	must(err)
 	must(consumer.Subscribe(s.Topic, nil))

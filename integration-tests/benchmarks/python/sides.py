@@ -83,6 +83,7 @@ class Confluent:
             "auto.offset.reset": "earliest",
             "partition.assignment.strategy": "cooperative-sticky",
             "fetch.queue.backoff.ms": 10,
+            "check.crcs": True,
         }
         consumer = confluent_kafka.Consumer(self.servers | settings)
         consumer.subscribe([self.topic])

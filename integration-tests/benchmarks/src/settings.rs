@@ -43,8 +43,14 @@ pub(crate) const LATENCY_PRODUCER: Settings = &[
 
 /// The SDK's defaults, with a short backoff. With the default of one second, fetching stalls whenever a partition's
 /// queue was full.
-pub(crate) const CONSUMER: Settings =
-    &[("auto.offset.reset", "earliest"), ("partition.assignment.strategy", "cooperative-sticky"), BACK_OFF];
+pub(crate) const CONSUMER: Settings = &[
+    ("auto.offset.reset", "earliest"),
+    ("partition.assignment.strategy", "cooperative-sticky"),
+    CHECKSUMS,
+    BACK_OFF,
+];
+
+pub(crate) const CHECKSUMS: (&str, &str) = ("check.crcs", "true");
 
 pub(crate) const BACK_OFF: (&str, &str) = ("fetch.queue.backoff.ms", "10");
 

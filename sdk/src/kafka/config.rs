@@ -4,7 +4,11 @@ use std::{str::FromStr, sync::Arc};
 
 use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError};
 use zms_core::{
-    metadata::{ClusterSpec, name::ClusterName, property::combination::FETCH_OVERHEAD},
+    metadata::{
+        ClusterSpec,
+        name::ClusterName,
+        property::{alias::canonical, combination::FETCH_OVERHEAD},
+    },
     routing::resolve::PRODUCER_EXPIRATION_PROPERTY,
 };
 
@@ -12,6 +16,7 @@ use super::{
     connection::ConnectionMonitor,
     features,
     ffi::{Interceptor, Open, base_config, lacks_default_authorities},
+    ranges,
     tokens::TokenCache,
 };
 use crate::{
@@ -49,6 +54,8 @@ const RESPONSE_ALLOWANCE_MS: usize = 1000;
 /// librdkafka refuses a longer timeout.
 const MAX_SOCKET_TIMEOUT_MS: usize = 300_000;
 const ASSIGNMENT: (&str, &str) = ("partition.assignment.strategy", "cooperative-sticky");
+/// librdkafka's default delivers a record that was damaged on the broker's disk or on its way.
+const CHECKSUMS: (&str, &str) = ("check.crcs", "true");
 
 /// The properties of one client. Not `Debug`, because values may be secrets.
 #[derive(Clone)]
@@ -72,9 +79,10 @@ impl ClientSettings {
 
     pub(super) fn consumer(spec: &ConsumerSpec) -> Result<Self, OpenError> {
         let mut settings = Self::new(&spec.cluster);
-        settings.put_all([QUEUED_MESSAGES, QUEUE_BACKOFF, FETCH_WAIT, CONSUMER_TIMEOUT]);
+        settings.put_all([QUEUED_MESSAGES, QUEUE_BACKOFF, FETCH_WAIT, CONSUMER_TIMEOUT, CHECKSUMS]);
         settings.layer(&spec.cluster, &spec.properties)?;
         settings.default_assignment();
+        ranges::fit_heartbeat(&mut settings);
         settings.put("client.id", &spec.client_id);
         settings.put("group.id", spec.group.as_str());
         settings.put("enable.auto.commit", "false");
@@ -99,13 +107,13 @@ impl ClientSettings {
     /// Turns a [consumer](Self::consumer) into its backlog reader. Fetch sizes among its properties are upper
     /// limits.
     pub(super) fn for_backlog(mut self, fetch_size: usize, response_size: usize) -> Self {
-        let names = ["fetch.message.max.bytes", "max.partition.fetch.bytes"];
-        let fetch_size = names.iter().filter_map(|name| self.number(name)).fold(fetch_size, usize::min);
+        const FETCH_SIZE: &str = "fetch.message.max.bytes";
+        let fetch_size = self.number(FETCH_SIZE).map_or(fetch_size, |it| it.min(fetch_size));
         let response_size = self.number("fetch.max.bytes").map_or(response_size, |it| it.min(response_size));
-        for property in [names[1], "fetch.max.bytes", "group.instance.id"] {
+        for property in ["fetch.max.bytes", "group.instance.id"] {
             self.config.remove(property);
         }
-        self.put(names[0], &fetch_size.to_string());
+        self.put(FETCH_SIZE, &fetch_size.to_string());
         self.limit_responses(response_size);
         self.put_all([
             QUEUE_BACKOFF,
@@ -120,7 +128,7 @@ impl ClientSettings {
     pub(super) fn check(properties: &[(String, String)]) -> Result<(), String> {
         let mut config = ClientConfig::new();
         for (property, value) in properties.iter().filter(|(_, value)| !secret::is_reference(value)) {
-            config.set(property, value);
+            config.set(canonical(property), value);
         }
         let settings = Self { cluster: String::new(), config, secret: Vec::new(), interceptors: Vec::new() };
         let checked = settings.config.create_native_config();
@@ -146,14 +154,14 @@ impl ClientSettings {
     /// Whether the application has to supply an `OAUTHBEARER` token.
     fn needs_token(&self) -> bool {
         let is = |property, value| self.value(property).is_some_and(|found: String| found == value);
-        is("sasl.mechanisms", "OAUTHBEARER") && !is("sasl.oauthbearer.method", "oidc")
+        is("sasl.mechanism", "OAUTHBEARER") && !is("sasl.oauthbearer.method", "oidc")
     }
 
-    /// Adds a `group.id`.
+    /// Turns an [admin client](Self::admin) into a consumer with this `group.id`.
     pub(super) fn for_group(mut self, group: &str) -> Self {
         self.put("group.id", group);
         self.fit_fetch_size();
-        self.put("enable.auto.commit", "false");
+        self.put_all([CHECKSUMS, ("enable.auto.commit", "false")]);
         self
     }
 
@@ -198,7 +206,7 @@ impl ClientSettings {
 
     /// Returns a property's value if it has been set.
     pub(super) fn get(&self, property: &str) -> Option<&str> {
-        self.config.get(property)
+        self.config.get(canonical(property))
     }
 
     pub(super) fn has_default_partitioner(&self) -> bool {
@@ -243,8 +251,9 @@ impl ClientSettings {
         Self { cluster: cluster.name.to_string(), config, secret: Vec::new(), interceptors: Vec::new() }
     }
 
+    /// Replaces a property's value, under whichever of its names that was set.
     pub(super) fn put(&mut self, property: &str, value: &str) {
-        self.config.set(property, value);
+        self.config.set(canonical(property), value);
     }
 
     pub(super) fn put_all<'a>(&mut self, properties: impl IntoIterator<Item = (&'a str, &'a str)>) {
@@ -261,6 +270,7 @@ impl ClientSettings {
         }
         self.config.remove(PRODUCER_EXPIRATION_PROPERTY);
         self.default_reconnect();
+        ranges::fit_times(self);
         self.default_authorities(lacks_default_authorities);
         if self.config.get("debug").is_some() {
             self.config.set_log_level(RDKafkaLogLevel::Debug);
@@ -277,7 +287,7 @@ impl ClientSettings {
             reference: unreadable.annotated_reference(),
         })?;
         if secret::is_reference(value) {
-            self.secret.push(property.to_owned());
+            self.secret.push(canonical(property).to_owned());
         }
         self.put(property, &plain);
         Ok(())

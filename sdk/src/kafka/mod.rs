@@ -22,6 +22,7 @@ mod logging;
 mod metadata;
 mod offsets;
 mod producer;
+mod ranges;
 #[cfg(test)]
 #[cfg(feature = "testing")]
 mod tests;

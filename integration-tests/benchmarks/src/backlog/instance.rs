@@ -106,7 +106,10 @@ fn ours(job: &BacklogJob, handler: Arc<Handler>) -> Result<Infallible, Failure> 
 fn rdkafka(job: &BacklogJob, handler: &Handler) -> Result<Infallible, Failure> {
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", &job.bootstrap).set("group.id", &job.group);
-    settings::set_all(config.set("auto.offset.reset", "earliest"), &[settings::BACK_OFF]);
+    settings::set_all(
+        config.set("auto.offset.reset", "earliest"),
+        &[settings::CHECKSUMS, settings::BACK_OFF],
+    );
     let worker_queues_kib = if job.handler_time.is_zero() { 0 } else { WORKERS * WORKER_QUEUE };
     let queue_kib = MEMORY_KIB - worker_queues_kib;
     config.set("queued.max.messages.kbytes", queue_kib.to_string());

@@ -77,7 +77,7 @@ impl Backlog {
 }
 
 fn steady() -> Vec<(&'static str, &'static str)> {
-    fast_and(&[("session.timeout.ms", "30000"), ("check.crcs", "true")])
+    fast_and(&[("session.timeout.ms", "30000")])
 }
 
 #[test]

@@ -116,3 +116,61 @@ fn requests_end_at_their_timeout_and_connections_are_kept_alive() {
         assert_eq!(settings.value("socket.keepalive.enable"), Some(true));
     }
 }
+
+fn consumer_settings(
+    mock: &MockCluster,
+    of_cluster: &[(&str, &str)],
+    own: &[(&str, &str)],
+) -> ClientSettings {
+    let cluster =
+        ClusterSpec { properties: owned(of_cluster).into_iter().collect(), ..(*spec(mock)).clone() };
+    ClientSettings::consumer(&consumer_spec(Arc::new(cluster), "orders", owned(own))).unwrap()
+}
+
+#[test]
+fn every_kind_of_reader_checks_checksums() {
+    let mock = MockCluster::start(1).unwrap();
+    let member = consumer_settings(&mock, &[], &[]);
+    let helper = ClientSettings::admin(&spec(&mock)).unwrap().for_group("g");
+    for settings in [member.clone().for_backlog(1 << 20, 1 << 20), member, helper] {
+        assert_eq!(settings.value("check.crcs"), Some(true));
+    }
+}
+
+#[test]
+fn a_later_layer_overrides_a_property_under_any_of_its_names() {
+    let mock = MockCluster::start(1).unwrap();
+    for (names, [first, second]) in [
+        (["sasl.mechanism", "sasl.mechanisms"], ["SCRAM-SHA-512", "PLAIN"]),
+        (["fetch.message.max.bytes", "max.partition.fetch.bytes"], ["1000", "2000"]),
+        (["retries", "message.send.max.retries"], ["1", "2"]),
+        (["acks", "topic.request.required.acks"], ["0", "1"]),
+        (["partitioner", "topic.partitioner"], ["fnv1a", "consistent"]),
+    ] {
+        for [earlier, later] in [names, [names[1], names[0]]] {
+            let settings = consumer_settings(&mock, &[(earlier, first)], &[(later, second)]);
+            assert_eq!(names.map(|name| settings.get(name)), [Some(second); 2], "{later}");
+        }
+    }
+    let own = [("metadata.broker.list", "127.0.0.1:1"), ("topic.auto.offset.reset", "latest")];
+    let settings = consumer_settings(&mock, &[], &own);
+    assert_eq!(own.map(|(name, _)| settings.get(name)), [Some(mock.bootstrap()), Some("earliest")]);
+}
+
+#[test]
+fn times_stay_in_the_range_in_which_librdkafka_works() {
+    let mock = MockCluster::start(1).unwrap();
+    for (set, property, effective) in [
+        (("topic.metadata.refresh.interval.ms", "600000"), "metadata.max.age.ms", 1_800_000),
+        (("topic.metadata.refresh.interval.ms", "900000"), "metadata.max.age.ms", 2_147_483),
+        (("topic.metadata.propagation.max.ms", "3600000"), "topic.metadata.propagation.max.ms", 2_147_483),
+        (("connections.max.idle.ms", "0"), "connections.max.idle.ms", 0),
+        (("connections.max.idle.ms", "1"), "connections.max.idle.ms", 1_000),
+        (("session.timeout.ms", "3600000"), "session.timeout.ms", 2_147_483),
+        (("session.timeout.ms", "6000"), "heartbeat.interval.ms", 2_000),
+        (("heartbeat.interval.ms", "3600000"), "heartbeat.interval.ms", 15_000),
+        (("heartbeat.interval.ms", "100"), "heartbeat.interval.ms", 100),
+    ] {
+        assert_eq!(consumer_settings(&mock, &[], &[set]).value(property), Some(effective), "{set:?}");
+    }
+}
