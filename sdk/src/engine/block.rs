@@ -3,7 +3,7 @@
 use std::{any::Any, sync::Arc};
 
 use super::producer::{Completion, Outcome, Ticket};
-use crate::message::{HeaderList, Message, MessageRef};
+use crate::message::{HeaderList, MAX_HEADERS, Message, MessageRef};
 
 /// Records of one topic, and the receiver of their outcomes.
 pub trait RecordBlock: Any + Send + Sync {
@@ -122,13 +122,14 @@ impl PackedRecords {
         Self { bytes: memory, entries: Vec::with_capacity(count) }
     }
 
-    /// Returns whether `message` can be stored. One with a delay, or with an invalid timestamp, partition or
-    /// header name, cannot.
+    /// Returns whether `message` can be stored. One with a delay, with too many headers, or with an invalid
+    /// timestamp, partition or header name, cannot.
     #[inline]
     pub(crate) fn accepts(message: &MessageRef<'_>) -> bool {
         !message.delay.is_set()
             && message.timestamp_ms.is_none_or(|it| it > 0)
             && message.partition.is_none_or(|it| it >= 0)
+            && message.headers.count() <= MAX_HEADERS
             && !message.headers.into_iter().any(|(name, _)| name.contains(&0))
     }
 

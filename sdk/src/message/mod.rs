@@ -13,6 +13,9 @@ use zms_core::metadata::name::{ClusterName, TopicName};
 pub use self::borrowed::MessageRef;
 pub(crate) use self::{borrowed::HeaderList, delay::Delay};
 
+/// librdkafka sends any number of headers, but cannot read a record that has more than these.
+pub(crate) const MAX_HEADERS: usize = 100_000;
+
 /// A message to send.
 ///
 /// The key, headers, timestamp and partition reach the broker unchanged. A null payload (a tombstone) is distinct from

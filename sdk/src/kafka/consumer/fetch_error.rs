@@ -26,8 +26,8 @@ impl FetchError {
         })
     }
 
-    /// Whether librdkafka continues after the batch. It does for a wrong checksum or an unknown format version, while it
-    /// fetches a batch again that it could not decompress.
+    /// Whether librdkafka continues after the batch. It does for a wrong checksum, an unknown format version
+    /// or unreadable headers, while it fetches a batch again that it could not decompress.
     pub(super) fn skips_batch(&self) -> bool {
         self.is_undecodable() && !self.text.starts_with("Decompression")
     }

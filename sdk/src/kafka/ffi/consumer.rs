@@ -94,7 +94,7 @@ impl<C: RebalanceHandler> Consumer<C> {
         match event.kind() {
             sys::RD_KAFKA_EVENT_FETCH => {
                 // SAFETY: the message belongs to the event, which outlives `read`.
-                let message = unsafe { MessageRef::new(event.next_message()?) };
+                let message = unsafe { MessageRef::fetched(event.next_message()?) };
                 Some(message.error().map_or_else(|| Ok(read(message)), |code| Err(code.into())))
             }
             sys::RD_KAFKA_EVENT_REBALANCE => self.rebalance(&event).err().map(|code| Err(code.into())),

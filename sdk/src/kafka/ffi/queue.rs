@@ -112,18 +112,14 @@ impl<W: Wake> WatchedQueue<W> {
 
     /// Takes up to `max` messages, and at most [`Messages::MAX`]. Fewer mean that the queue was drained.
     pub(crate) fn take(&self, max: usize) -> Messages {
-        let mut messages = Messages { taken: [ptr::null_mut(); Messages::MAX], count: 0 };
+        let mut taken = [ptr::null_mut(); Messages::MAX];
         // SAFETY: the queue is alive until `self` is dropped, and there is room for what is asked for.
         let count = unsafe {
-            sys::rd_kafka_consume_batch_queue(
-                self.queue,
-                0,
-                messages.taken.as_mut_ptr(),
-                max.min(Messages::MAX),
-            )
+            sys::rd_kafka_consume_batch_queue(self.queue, 0, taken.as_mut_ptr(), max.min(Messages::MAX))
         };
-        messages.count = usize::try_from(count).unwrap_or(0);
-        messages
+        let taken = taken[..usize::try_from(count).unwrap_or(0)].iter();
+        // SAFETY: librdkafka filled in this many. They live until the result is dropped, which lends them no longer.
+        Messages(taken.map(|message| unsafe { MessageRef::fetched(*message) }).collect())
     }
 }
 
@@ -145,31 +141,26 @@ unsafe extern "C" fn woken<W: Wake>(_: *mut sys::rd_kafka_t, opaque: *mut c_void
 
 /// Messages taken from a queue, and released on drop. They must not outlive the poll that took them, because a consumer
 /// cannot be destroyed while one exists.
-pub(crate) struct Messages {
-    taken: [*mut sys::rd_kafka_message_t; Self::MAX],
-    count: usize,
-}
+pub(crate) struct Messages(Vec<MessageRef<'static>>);
 
 impl Messages {
     /// The largest batch.
     pub(crate) const MAX: usize = 256;
 
     pub(crate) fn len(&self) -> usize {
-        self.count
+        self.0.len()
     }
 
     pub(crate) fn as_slice(&self) -> &[MessageRef<'_>] {
-        // SAFETY: librdkafka filled in this many, and they live until `self` is dropped. A `MessageRef` has
-        // the layout of its pointer.
-        unsafe { std::slice::from_raw_parts(self.taken.as_ptr().cast(), self.count) }
+        &self.0
     }
 }
 
 impl Drop for Messages {
     fn drop(&mut self) {
-        for message in &self.taken[..self.count] {
+        for message in &self.0 {
             // SAFETY: taken from the queue, and destroyed once.
-            unsafe { sys::rd_kafka_message_destroy(*message) };
+            unsafe { sys::rd_kafka_message_destroy(message.as_ptr()) };
         }
     }
 }

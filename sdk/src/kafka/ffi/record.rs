@@ -4,7 +4,14 @@ use std::{ffi::CStr, marker::PhantomData, ptr, time::Duration};
 
 use rdkafka::client::ClientContext;
 
-use super::{code::ErrorCode, handle::Client, raw::bytes_at, sys, timeout::milliseconds};
+use super::{
+    code::ErrorCode,
+    handle::Client,
+    raw::{bytes_at, succeeded},
+    sys,
+    timeout::milliseconds,
+};
+use crate::message::MAX_HEADERS;
 
 /// Whether a record was written, according to its delivery report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,25 +25,57 @@ pub(crate) enum Persistence {
 ///
 /// Fields are read through the pointer: a reference would assert that `err` is a valid value of the bindings' enum.
 #[derive(Clone, Copy)]
-#[repr(transparent)]
 pub(crate) struct MessageRef<'a> {
     message: *mut sys::rd_kafka_message_t,
+    headers: Headers,
     lives: PhantomData<&'a sys::rd_kafka_message_t>,
+}
+
+/// What is known of a message's headers. librdkafka parses them on request, and caches only a list that it has
+/// found.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Headers {
+    Unparsed,
+    Absent,
+    Parsed,
+    Unreadable,
 }
 
 impl<'a> MessageRef<'a> {
     /// # Safety
     /// `message` must be a live message, and stay one for `'a`.
     pub(super) unsafe fn new(message: *mut sys::rd_kafka_message_t) -> Self {
-        Self { message, lives: PhantomData }
+        Self { message, headers: Headers::Unparsed, lives: PhantomData }
+    }
+
+    /// Like [`new`](Self::new), for a fetched message. It becomes an [error](Self::error) if its headers cannot
+    /// be parsed.
+    ///
+    /// # Safety
+    /// As for [`new`](Self::new).
+    pub(super) unsafe fn fetched(message: *mut sys::rd_kafka_message_t) -> Self {
+        // SAFETY: by contract.
+        let unparsed = unsafe { Self::new(message) };
+        if unparsed.error().is_some() {
+            return unparsed;
+        }
+        let headers = match unparsed.header_list() {
+            Ok(_) => Headers::Parsed,
+            Err(ErrorCode::NO_ENT) => Headers::Absent,
+            Err(_) => Headers::Unreadable,
+        };
+        Self { headers, ..unparsed }
     }
 
     pub(super) fn as_ptr(self) -> *mut sys::rd_kafka_message_t {
         self.message
     }
 
-    /// Returns the error that librdkafka delivered in place of a message.
+    /// Returns the error that librdkafka delivered in place of a message, or that of its headers.
     pub(crate) fn error(self) -> Option<ErrorCode> {
+        if self.headers == Headers::Unreadable {
+            return Some(ErrorCode::BAD_MESSAGE);
+        }
         // SAFETY: the message is live.
         let code = unsafe { ErrorCode::read(&raw const (*self.message).err) };
         (code != ErrorCode::NO_ERROR).then_some(code)
@@ -44,6 +83,12 @@ impl<'a> MessageRef<'a> {
 
     /// librdkafka's description of a fetch error. Not for delivery reports.
     pub(crate) fn error_text(self) -> String {
+        if self.headers == Headers::Unreadable {
+            let offset = self.offset();
+            return format!(
+                "the headers at offset {offset} are malformed, or number more than {MAX_HEADERS}"
+            );
+        }
         String::from_utf8_lossy(self.payload().unwrap_or_default()).into_owned()
     }
 
@@ -106,12 +151,10 @@ impl<'a> MessageRef<'a> {
     /// Visits the headers of a fetched message in order. Bytes of a name that are not UTF-8 become U+FFFD; the `rdkafka`
     /// crate's accessor panics on them.
     pub(crate) fn each_header(self, mut see: impl FnMut(&str, Option<&[u8]>)) {
-        let mut list = ptr::null_mut();
-        // SAFETY: the message is live; on success `list` belongs to it and lives as long.
-        let found = unsafe { sys::rd_kafka_message_headers(self.message, &raw mut list) };
-        if found != ErrorCode::NO_ERROR || list.is_null() {
+        if self.headers == Headers::Absent {
             return;
         }
+        let Ok(list) = self.header_list() else { return };
         // SAFETY: `list` was just obtained and its message is live.
         for index in 0..unsafe { sys::rd_kafka_header_cnt(list) } {
             // SAFETY: as above, and the index is below the count.
@@ -119,6 +162,12 @@ impl<'a> MessageRef<'a> {
                 see(&name.to_string_lossy(), value);
             }
         }
+    }
+
+    fn header_list(self) -> Result<*mut sys::rd_kafka_headers_t, ErrorCode> {
+        let mut list = ptr::null_mut();
+        // SAFETY: the message is live; on success `list` is not null, belongs to it and lives as long.
+        succeeded(unsafe { sys::rd_kafka_message_headers(self.message, &raw mut list) }).map(|()| list)
     }
 }
 

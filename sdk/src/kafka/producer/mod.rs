@@ -61,6 +61,7 @@ use crate::{
         admin_spec::admin_spec,
         staging::{MIN_LINGER, ReportRate, Staging},
     },
+    message::MAX_HEADERS,
     util::thread::spawn_detached,
 };
 
@@ -351,6 +352,10 @@ fn validate(records: &BlockRecords, size_limit: SizeLimit) -> Option<EngineError
     }
     if let Some(timestamp) = message.timestamp_ms.filter(|it| *it <= 0) {
         return Some(failure(FailureKind::Rejected, format!("timestamp {timestamp} cannot be sent")));
+    }
+    if message.headers.len() > MAX_HEADERS {
+        let reason = format!("the message has more than {MAX_HEADERS} headers, so no consumer could read it");
+        return Some(failure(FailureKind::Rejected, reason));
     }
     // A reader with librdkafka gets the name as a C string.
     if let Some(header) = message.headers.iter().find(|header| header.name.contains('\0')) {
