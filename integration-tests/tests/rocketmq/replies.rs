@@ -1,6 +1,12 @@
 //! Replies as other releases give them, or may give them.
 
-use std::{net::TcpStream, sync::Arc};
+use std::{
+    net::TcpStream,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+};
 
 use parking_lot::Mutex;
 use serde_json::json;
@@ -10,8 +16,9 @@ use zms_integration_tests::{
     proxy::{Proxy, RocketMqFrame},
     recorder::Recorder,
     services::{RocketMqCluster, RocketMqVersion, Shared},
-    wait::{await_some, await_that},
+    wait::{await_some, await_that, eventually},
 };
+use zms_sdk::{Message, status::Health};
 
 use crate::site::{Site, join, migrate, prepare, shared};
 
@@ -79,6 +86,35 @@ fn a_topic_grows_and_migrates_although_replies_lack_fields_and_have_new_ones() {
     });
     handled.assert_once(0..300);
     handled.assert_ordered();
+}
+
+#[test]
+fn a_damaged_body_stops_its_queue_until_it_arrives_whole() {
+    const PAYLOAD: &[u8] = b"100 cents";
+    prepare();
+    let is_damaging = Arc::new(AtomicBool::new(true));
+    let of_proxy = Arc::clone(&is_damaging);
+    let damage = move |request, response: &mut RocketMqFrame| {
+        let found = response.body.windows(PAYLOAD.len()).position(|bytes| bytes == PAYLOAD);
+        if let Some(at) = found.filter(|_| request == PULL && of_proxy.load(Ordering::SeqCst)) {
+            response.body[at] = b'9';
+        }
+    };
+    let [name_server, _broker] =
+        Proxy::for_rocketmq_cluster(shared(RocketMqVersion::Current), damage).unwrap();
+    let (site, handled) = (Site::new("rocketmq", &name_server.address()), Recorder::new());
+    site.serve(async |zms| {
+        let subscription = join(&handled, zms.subscribe(&site.name)).await;
+        zms.send(&site.name, Message::new(PAYLOAD)).await.unwrap();
+        eventually("the damage is reported", || {
+            matches!(subscription.health(), Health::Failed { failure } if failure.reason.contains("checksum"))
+        })
+        .await;
+        assert_eq!(handled.count_where(|_| true), 0);
+        is_damaging.store(false, Ordering::SeqCst);
+        handled.at_least(1).await;
+        assert_eq!(handled.count_where(|it| it.payload() == Some(PAYLOAD)), 1);
+    });
 }
 
 /// The shared cluster, behind proxies that hide one field at a time.

@@ -172,6 +172,7 @@ impl RocketMqConsumer {
                 if budget.is_spent() {
                     break;
                 }
+                partition.retry_stopped(&self.shared, &self.io);
                 result = result.and(partition.take_records(&mut budget, into));
                 self.last_polled = *number;
             }

@@ -30,8 +30,8 @@ use crate::{
 
 /// A poll ends after this many bytes, because small fetches can hold large compressed records.
 const MAX_POLL_BYTES: usize = 16 << 20;
-/// How often a record that cannot be decoded is reported.
-const REPORT_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a record that cannot be decoded is fetched again. It may have been damaged only on its way.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The remaining message and byte limits of one poll.
 pub(super) struct Budget(Load);
@@ -60,8 +60,8 @@ pub(super) struct Partition {
     current: Option<Chunk>,
     /// The offset after the last record that was returned.
     position: Option<i64>,
-    /// The partition has stopped at a record that cannot be decoded, and when that was last reported.
-    stopped: Option<(EngineError, Instant)>,
+    /// The offset of a record that cannot be decoded, and when the partition has stopped there.
+    stopped: Option<(i64, Instant)>,
 }
 
 impl Partition {
@@ -93,6 +93,15 @@ impl Partition {
         self.set_paused(self.is_paused);
     }
 
+    /// Fetches the record at which the partition has stopped again, if that is due.
+    pub(super) fn retry_stopped(&mut self, shared: &Arc<Shared>, io: &IoThread) {
+        if let Some((offset, _)) = self.stopped.filter(|(_, since)| since.elapsed() >= RETRY_INTERVAL) {
+            let position = self.position;
+            self.fetch_from(Start::At(offset), shared, io);
+            self.position = position;
+        }
+    }
+
     pub(super) fn set_paused(&mut self, is_paused: bool) {
         self.is_paused = is_paused;
         self.memory.set_paused(is_paused || self.stopped.is_some());
@@ -111,15 +120,8 @@ impl Partition {
         budget: &mut Budget,
         into: &mut Vec<Records>,
     ) -> Result<(), EngineError> {
-        if self.is_paused {
+        if self.is_paused || self.stopped.is_some() {
             return Ok(());
-        }
-        if let Some((error, reported)) = &mut self.stopped {
-            if reported.elapsed() < REPORT_INTERVAL {
-                return Ok(());
-            }
-            *reported = Instant::now();
-            return Err(error.clone());
         }
         while !budget.is_spent() {
             let Some(mut chunk) = self.current.take().or_else(|| self.fetcher.as_mut()?.next_chunk()) else {
@@ -129,11 +131,8 @@ impl Partition {
                 let at = self.position.unwrap_or(chunk.offsets.start);
                 let reason = format!("cannot decode offset {at} of partition {}: {cause}", self.number);
                 self.memory.set_paused(true);
-                return Err(self
-                    .stopped
-                    .insert((failure(FailureKind::Undecodable, reason), Instant::now()))
-                    .0
-                    .clone());
+                self.stopped = Some((at, Instant::now()));
+                return Err(failure(FailureKind::Undecodable, reason));
             }
             if chunk.records.is_empty() {
                 self.position = Some(chunk.offsets.end);

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::BufMut;
-use flate2::{Compression, read::ZlibDecoder, write::ZlibEncoder};
+use flate2::{Compression, Crc, read::ZlibDecoder, write::ZlibEncoder};
 
 use super::{Malformed, Reader};
 
@@ -37,6 +37,7 @@ pub(crate) struct StoredRecord<'a> {
     pub(crate) properties: &'a [u8],
     flags: i32,
     body: &'a [u8],
+    body_checksum: u32,
 }
 
 impl<'a> StoredRecord<'a> {
@@ -46,7 +47,8 @@ impl<'a> StoredRecord<'a> {
         let length = usize::try_from(all.i32()?).unwrap_or(0).saturating_sub(4);
         let mut reader = Reader(all.bytes(length)?);
         let magic = reader.array()?;
-        let _checksum_queue_and_flag = reader.bytes(12)?;
+        let body_checksum = u32::from_be_bytes(reader.array()?);
+        let _queue_and_flag = reader.bytes(8)?;
         let (offset, _log_position, flags) = (reader.i64()?, reader.i64()?, reader.i32()?);
         let born_ms = reader.i64()?;
         let _born_host = reader.bytes(if flags & BORN_HOST_V6 == 0 { 8 } else { 20 })?;
@@ -68,7 +70,7 @@ impl<'a> StoredRecord<'a> {
             return Err(Malformed(format!("invalid offset {offset}")));
         }
         let properties = reader.prefixed::<2>()?;
-        Ok((Self { offset, born_ms, stored_ms, store_host, properties, flags, body }, all.0))
+        Ok((Self { offset, born_ms, stored_ms, store_host, properties, flags, body, body_checksum }, all.0))
     }
 
     /// Parses only the last record of `data`.
@@ -82,10 +84,13 @@ impl<'a> StoredRecord<'a> {
         }
     }
 
-    /// Returns the body, decompressed to at most `limit` bytes.
+    /// Returns the body, verified and decompressed to at most `limit` bytes.
     pub(crate) fn body(&self, limit: usize) -> Result<Cow<'a, [u8]>, Malformed> {
         if self.flags & INNER_BATCH != 0 {
             return Err(Malformed("topics of type BatchCQ are not supported".to_owned()));
+        }
+        if checksum(self.body) != self.body_checksum {
+            return Err(Malformed("the body does not match its checksum".to_owned()));
         }
         if self.flags & COMPRESSED == 0 {
             return Ok(Cow::Borrowed(self.body));
@@ -100,6 +105,13 @@ impl<'a> StoredRecord<'a> {
         };
         inflated.map(Cow::Owned)
     }
+}
+
+/// Brokers store the CRC-32 of a body as it was sent, without its highest bit.
+fn checksum(body: &[u8]) -> u32 {
+    let mut crc = Crc::new();
+    crc.update(body);
+    crc.sum() & i32::MAX.cast_unsigned()
 }
 
 fn inflate(decoder: impl Read, limit: usize) -> Result<Vec<u8>, Malformed> {
@@ -141,7 +153,25 @@ mod tests {
 
     fn record(flags: i32, body: &[u8]) -> StoredRecord<'_> {
         let store_host = ([127, 0, 0, 1], 0).into();
-        StoredRecord { offset: 0, born_ms: 0, stored_ms: 0, store_host, properties: &[], flags, body }
+        let body_checksum = checksum(body);
+        StoredRecord {
+            offset: 0,
+            born_ms: 0,
+            stored_ms: 0,
+            store_host,
+            properties: &[],
+            flags,
+            body,
+            body_checksum,
+        }
+    }
+
+    #[test]
+    fn a_body_must_match_its_checksum() {
+        // The check value of CRC-32 is 0xcbf43926.
+        let stored = |body| StoredRecord { body_checksum: 0x4bf4_3926, ..record(0, body) };
+        assert!(stored(b"123456789").body(MAX_INFLATED).is_ok());
+        assert!(stored(b"923456789").body(MAX_INFLATED).unwrap_err().0.contains("checksum"));
     }
 
     #[test]
