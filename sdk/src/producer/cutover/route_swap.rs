@@ -14,7 +14,10 @@ use tokio::{
 };
 use zms_core::{
     metadata::name::TopicName,
-    routing::route::{TopicRoute, Traffic},
+    routing::{
+        cutover::same_cluster,
+        route::{TopicRoute, Traffic},
+    },
 };
 
 use super::{
@@ -196,7 +199,11 @@ impl Cutover {
             // Sends that wait for buffer memory no longer depend on the old cluster.
             pipeline.quota.assign_cluster(&cluster);
             state.abandoned.retain(|binding| !binding.is_idle());
-            if !next.route.keeps_order() {
+            // Both clients write to the same log then, so a message that is left behind would be stored after
+            // newer ones. The client of a deleted topic has no such log.
+            let continues_log = same_cluster(&current.route.cluster, &next.route.cluster)
+                && !self.connector.is_stale(&current.binding);
+            if !(continues_log || next.route.keeps_order()) {
                 self.drain_or_abandon(state, &current, &next).await;
             } else if !self.drain_in_order(state).await {
                 // The topic stays held until the newer route is followed.
@@ -222,8 +229,8 @@ impl Cutover {
         }
     }
 
-    /// Drains the current client for a planned migration, which guarantees order. Needs no timeout, because every record
-    /// gets a delivery report eventually. Returns `false` if a newer route interrupts the wait.
+    /// Drains the current client for new settings or a planned migration, which guarantee order. Needs no timeout,
+    /// because every record gets a delivery report eventually. Returns `false` if a newer route interrupts the wait.
     async fn drain_in_order(&self, state: &mut CutoverState) -> bool {
         let CutoverState { abandoned, busy, .. } = state;
         let has_newer_route = |_| {

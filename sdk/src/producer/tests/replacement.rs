@@ -73,3 +73,37 @@ async fn a_recreated_topic_resends_through_a_new_client_and_other_topics_keep_th
     assert_eq!((stats.recalled, stats.switches, stats.late_switches, stats.clients), (2, 1, 0, 2));
     fixture.assert_everything_returned();
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_settings_wait_for_the_messages_of_a_stalled_client() {
+    let rotated =
+        ClusterSpec { secrets: zms_core::metadata::SecretsMark(1), ..ClusterSpec::clone(&cluster("a")) };
+    let rotated = TopicRoute { cluster: Arc::new(rotated), ..route("orders", "a") };
+    for changed in [with_setting(route("orders", "a"), "linger", "20ms"), rotated, at_address("new:9092")] {
+        let (fixture, producer) = orders_on_a().await;
+        let first = start(&fixture, &producer, "1").await;
+        let adoption = tokio::spawn(fixture.producers.clone().adopt(Arc::new(changed)));
+        until(|| producer.topic.is_held()).await;
+        let second = start(&fixture, &producer, "2").await;
+        sleep(Duration::from_secs(20)).await;
+        assert_eq!(fixture.engine.cluster("a").queued(), 1, "the new client has nothing yet");
+        fixture.engine.pump();
+        adoption.await.unwrap();
+        fixture.assert_delivered([first, second], "a").await;
+        assert_eq!(texts(&fixture), ["1", "2"]);
+        assert_eq!((fixture.engine.opened(), fixture.producers.stats().late_switches), (2, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_switch_to_another_cluster_ends_the_wait_for_a_stalled_client() {
+    let (fixture, producer) = orders_on_a().await;
+    drop(start(&fixture, &producer, "stuck").await);
+    let tuned = Arc::new(with_setting(route("orders", "a"), "linger", "20ms"));
+    tokio::spawn(fixture.producers.clone().adopt(tuned));
+    until(|| producer.topic.is_held()).await;
+    let (held, began) = (start(&fixture, &producer, "held").await, Instant::now());
+    fixture.adopt(route("orders", "b")).await;
+    assert!(began.elapsed() < Duration::from_secs(3), "{:?} of virtual time", began.elapsed());
+    fixture.assert_delivered([held], "b").await;
+}
