@@ -148,13 +148,23 @@ async fn a_new_service_runs_without_refused_settings_and_follows_a_migration() {
     .await;
     edit_group(&sandbox, |meta| meta.consumer.extend(pairs("fetch.max.bytes=500000"))).await;
     let change =
-        |meta: &mut TopicMeta| meta.producer.extend(pairs("partitioner=Murmur2 linger=1h compression=zstd"));
+        |meta: &mut TopicMeta| meta.producer.extend(pairs("batch.num.messages=0 linger=1h compression=zstd"));
     edit!(sandbox, TopicMeta, "/zms/topic/orders", change);
     let service = Service::start(&sandbox).await;
     service.reports("fetch.max.bytes").await;
     sandbox.migrate("orders", "b").await.unwrap();
     service.round_trip("second").await;
     service.zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bad_partitioner_is_never_replaced_by_the_default() {
+    let sandbox = orders_and_billing(1).await;
+    let change = |meta: &mut TopicMeta| meta.producer.extend(pairs("partitioner=Fnv1a"));
+    edit!(sandbox, TopicMeta, "/zms/topic/orders", change);
+    let zms = sandbox.connect().await.unwrap();
+    let error = zms.send("orders", Message::new("paid").key("order-42")).await.unwrap_err();
+    assert!(error.to_string().contains("partitioner=Fnv1a"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,4 +194,17 @@ async fn conflicts_between_a_group_and_its_cluster_are_refused_from_both_sides()
     set_group("fetch.max.bytes=500000").await.unwrap();
     let error = set_cluster("message.max.bytes=500001").await.unwrap_err().to_string();
     assert!(error.contains("group billing") && error.contains("fetch.max.bytes"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_service_works_with_metadata_intervals_that_librdkafka_cannot_handle() {
+    for setting in [
+        "topic.metadata.refresh.interval.ms=900000",
+        "metadata.max.age.ms=3600000",
+        "metadata.recovery.rebootstrap.trigger.ms=0",
+    ] {
+        let sandbox = orders_and_billing(1).await;
+        edit_cluster(&sandbox, |meta| meta.properties.extend(pairs(setting))).await;
+        Service::start(&sandbox).await.zms.close(TIMEOUT).await.unwrap();
+    }
 }

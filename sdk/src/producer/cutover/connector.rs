@@ -20,7 +20,7 @@ use crate::{
     engine::{FailureKind, ProducerSpec},
     producer::{
         clients::{ClientKey, ClientLease, LeaseError},
-        options::{ClientLimits, EffectiveConfig, ProducerConfigError, check_supported},
+        options::{ClientLimits, EffectiveConfig, PARTITIONER, ProducerConfigError, check_supported},
         pipeline::{ActiveRoute, ClientBinding, ProducerShared, TopicPipeline},
     },
 };
@@ -203,7 +203,7 @@ impl Connector {
     /// Returns the client configuration for a route, without those of the topic's overrides that cannot work.
     ///
     /// An edit that brings such an override to a running producer is an error instead, so that the producer keeps its
-    /// client: falling back to the default partitioner, for example, would reorder keys.
+    /// client. An invalid partitioner is always an error, because any other one would move keys.
     fn config_for(&self, route: &TopicRoute) -> Result<EffectiveConfig, ProducerConfigError> {
         let (topic, ProducerShared { config, clients, pool, .. }) =
             (&self.pipeline.name, &*self.pipeline.shared);
@@ -223,6 +223,7 @@ impl Connector {
         }
         let mut overrides = route.producer.clone();
         let invalid = drop_refused(&mut overrides, |subset| apply(subset, &|_| ()).map(drop));
+        overrides.extend(route.producer.get(PARTITIONER).map(|name| (PARTITIONER.to_owned(), name.clone())));
         let config = apply(&overrides, &|_| ())?;
         for dropped in invalid {
             tracing::warn!(%topic, %dropped, "ignoring an invalid producer setting in the registry");

@@ -106,7 +106,8 @@ impl ProducerOptions {
             .buffer(1 << 20)
     }
 
-    /// Sets the tuning profile. Default: [`Profile::Durable`]. A topic may override it in the registry.
+    /// Sets the tuning profile. Default: [`Profile::Durable`]. A topic may override it in the registry, which
+    /// never weakens the guarantees.
     #[must_use]
     pub fn profile(mut self, profile: Profile) -> Self {
         self.requested.profile = profile;

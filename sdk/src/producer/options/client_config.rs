@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
-use zms_core::metadata::property::{Scope, check, is_security, parse_duration};
+use zms_core::metadata::property::{Scope, alias::canonical, check, parse_duration};
 
 use super::{
     error::{ProducerConfigError, invalid},
@@ -12,6 +12,11 @@ use super::{
 
 pub(crate) const ACKS: &str = "acks";
 pub(crate) const LINGER: &str = "linger.ms";
+pub(crate) const PARTITIONER: &str = "partitioner";
+
+/// The properties that decide whether a send can be lost, repeated or reordered.
+const GUARANTEES: [&str; 5] =
+    [ACKS, "enable.idempotence", "max.in.flight.requests.per.connection", "queuing.strategy", "retries"];
 
 /// The validated properties of a client. Topics on one cluster share a client if these are equal.
 #[derive(Clone, PartialEq, Eq)]
@@ -76,9 +81,6 @@ impl RequestedConfig {
     }
 
     /// Applies a topic's overrides from the registry. Names that the registry may not set are passed to `on_unknown`.
-    ///
-    /// A profile in the overrides replaces the application's profile *and* its properties, which were chosen for
-    /// another profile. Security properties are kept.
     pub(crate) fn with_overrides(
         &self,
         overrides: &BTreeMap<String, String>,
@@ -86,8 +88,7 @@ impl RequestedConfig {
     ) -> Result<Self, ProducerConfigError> {
         let mut config = self.clone();
         if let Some(profile) = overrides.get("profile") {
-            config.profile = profile.parse()?;
-            config.properties.retain(|name, _| is_security(name));
+            config.replace_profile(profile.parse()?);
         }
         for (name, value) in overrides.iter().filter(|(name, _)| *name != "profile") {
             match OVERRIDES.iter().find(|(known, ..)| known == name) {
@@ -103,6 +104,24 @@ impl RequestedConfig {
             }
         }
         Ok(config)
+    }
+
+    /// Replaces the application's profile, and the batching and timeouts that it has chosen for that profile.
+    /// The result never guarantees less, and sends each key to the same partition.
+    fn replace_profile(&mut self, profile: Profile) {
+        let is_tuning = |name: &str| name != PARTITIONER && check(Scope::Producer, name).is_ok();
+        self.properties.retain(|name, _| !is_tuning(name));
+        if profile == Profile::Custom {
+            for (name, value) in
+                self.profile.properties().iter().filter(|(name, _)| GUARANTEES.contains(name))
+            {
+                self.properties.entry((*name).to_owned()).or_insert_with(|| (*value).to_owned());
+            }
+        } else {
+            // Every other profile has the strongest guarantees.
+            self.properties.retain(|name, _| !GUARANTEES.contains(&name.as_str()));
+        }
+        self.profile = profile;
     }
 
     /// Applies this configuration on top of a cluster's properties and validates the result. `share` is the number of
@@ -165,16 +184,3 @@ const RESERVED: &[(&str, &str)] = &[
 /// transaction markers would keep consumers from reaching it.
 const TRANSACTIONS: &str =
     "transactions do not span clusters, and the fence of a migration would block their markers";
-
-/// Maps an alias of a librdkafka property to the name that this module uses.
-fn canonical(name: &str) -> &str {
-    match name {
-        "queue.buffering.max.ms" => "linger.ms",
-        "delivery.timeout.ms" => "message.timeout.ms",
-        "request.required.acks" => "acks",
-        "compression.codec" => "compression.type",
-        "metadata.broker.list" => "bootstrap.servers",
-        "max.in.flight" => "max.in.flight.requests.per.connection",
-        other => other,
-    }
-}

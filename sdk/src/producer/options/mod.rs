@@ -18,7 +18,7 @@ pub use self::{
     profile::Profile,
 };
 pub(super) use self::{
-    client_config::{ACKS, ClientLimits, EffectiveConfig, LINGER},
+    client_config::{ACKS, ClientLimits, EffectiveConfig, LINGER, PARTITIONER},
     overrides::check_supported,
     validate::check_max_message,
 };

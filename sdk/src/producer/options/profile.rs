@@ -17,7 +17,8 @@ pub enum Profile {
     Throughput,
     /// No linger, 10 s delivery timeout. As safe as [`Durable`](Self::Durable).
     Latency,
-    /// librdkafka's defaults plus the properties that you set. Guarantees neither order nor durability.
+    /// librdkafka's defaults plus the properties that you set. Guarantees neither order nor durability. In a
+    /// topic's entry, it keeps the `acks` and the idempotence of each service.
     Custom,
 }
 

@@ -97,13 +97,17 @@ fn invalid_values_and_reserved_names_are_rejected() {
 }
 
 #[test]
-fn only_the_custom_profile_can_weaken_idempotence() {
-    for profile in ["durable", "throughput", "latency"] {
+fn only_the_custom_profile_of_a_service_can_weaken_idempotence() {
+    for profile in ["durable", "throughput", "latency", "custom"] {
         let settings = resolve(&[("profile", profile)]).unwrap();
         assert_eq!(property(&settings, "enable.idempotence"), Some("true"), "{profile}");
         assert_eq!(property(&settings, "acks"), Some("all"), "{profile}");
     }
-    assert_eq!(property(&resolve(&[("profile", "custom")]).unwrap(), "enable.idempotence"), None);
+    let weak = RequestedConfig { profile: Profile::Custom, properties: overrides(&[("acks", "1")]) };
+    for (profile, acks) in [("custom", "1"), ("latency", "all")] {
+        let requested = weak.with_overrides(&overrides(&[("profile", profile)]), |_| ()).unwrap();
+        assert_eq!(property(&requested.resolve(&BTreeMap::new(), SHARE).unwrap(), "acks"), Some(acks));
+    }
     for (name, value) in [("acks", "1"), ("max.in.flight", "6")] {
         assert!(own(Profile::Durable, name, value).is_err(), "{name}={value}");
     }
@@ -213,11 +217,14 @@ fn durations_are_read_with_their_unit() {
 }
 
 #[test]
-fn a_profile_from_the_registry_keeps_the_security_properties_of_the_service() {
-    let own = RequestedConfig {
-        properties: overrides(&[("security.protocol", "SSL"), ("linger.ms", "7")]),
-        ..RequestedConfig::default()
-    };
+fn a_profile_from_the_registry_replaces_only_the_tuning_of_the_service() {
+    let kept = [
+        ("security.protocol", "SSL"),
+        ("partitioner", "consistent_random"),
+        ("message.max.bytes", "4000000"),
+    ];
+    let mut own = RequestedConfig { properties: overrides(&kept), ..RequestedConfig::default() };
+    own.set("linger.ms", "7").unwrap();
     let requested = own.with_overrides(&overrides(&[("profile", "throughput")]), |_| ()).unwrap();
-    assert_eq!(requested.properties, overrides(&[("security.protocol", "SSL")]));
+    assert_eq!(requested.properties, overrides(&kept));
 }
