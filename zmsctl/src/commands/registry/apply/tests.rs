@@ -195,6 +195,26 @@ async fn only_the_entries_in_the_file_change() {
 }
 
 #[tokio::test]
+async fn a_setting_that_decides_where_messages_go_is_not_removed_because_the_file_lacks_it() {
+    let (topic, group) = ("[topics.orders]\ncluster = 'a'", "[groups.billing]\ntopics = ['orders']");
+    let gate = "gate = { addresses = ['10.0.0.1'], cluster = 'b' }";
+    for (table, setting, remedy) in [
+        (topic, "producer.partitioner = 'fnv1a'", "`zmsctl topic set orders --unset-producer partitioner`"),
+        (topic, gate, "`zmsctl topic set orders --no-gate`"),
+        (group, gate, "`zmsctl group set billing --no-gate`"),
+        (group, "broadcast = true", "`zmsctl group set billing --broadcast=false`"),
+    ] {
+        let operator = Operator::populated().await;
+        operator.apply(format!("{table}\n{setting}"), "").await.expect(0);
+        operator.refuses(table, 5, remedy).await;
+    }
+    let operator = Operator::populated().await;
+    for broadcast in [true, false] {
+        operator.apply(format!("{group}\nbroadcast = {broadcast}"), "").await.expect(0);
+    }
+}
+
+#[tokio::test]
 async fn a_bad_file_changes_nothing_and_names_the_line() {
     let operator = Operator::populated().await;
     for (rest, words) in [

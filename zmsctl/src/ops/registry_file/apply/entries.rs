@@ -11,7 +11,10 @@ use zms_sdk::{
     admin::{ClusterMeta, Format, GrayRelease, GroupMeta, MetaError, StatisticsLogger, TopicMeta},
 };
 
-use super::step::{Change, Edit, Step};
+use super::{
+    omissions::refuse_omissions,
+    step::{Change, Edit, Step},
+};
 use crate::ops::{
     problem::Problem,
     registry::{migration_nodes::MigrationNodes, snapshot::Snapshot},
@@ -54,7 +57,7 @@ impl<'a> Comparison<'a, '_> {
         let mut add = |place: &'a Place, fill: &dyn Fn(&mut Step<'a>) -> Result<(), Obstacle>| {
             let mut step = Step::new(place);
             match fill(&mut step) {
-                Ok(()) => {}
+                Ok(()) => refuse_omissions(&mut step),
                 Err(Obstacle::Fault(fault)) => faults.push(fault),
                 Err(Obstacle::Problem(problem)) => step.check(Err(problem)),
             }

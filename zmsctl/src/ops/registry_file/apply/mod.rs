@@ -8,6 +8,7 @@
 
 mod entries;
 mod links;
+mod omissions;
 pub(crate) mod plan;
 pub(crate) mod pools;
 mod routes;

@@ -27,6 +27,10 @@ pub(crate) struct Place {
 }
 
 impl Place {
+    pub(crate) fn has(&self, key: &str) -> bool {
+        self.keys.contains_key(key)
+    }
+
     /// Returns a fault on the line of `key`. In a table of settings, that is the one which `reason` mentions first.
     pub(crate) fn fault(&self, key: &str, reason: impl Display) -> Fault {
         let (reason, prefix) = (reason.to_string(), format!("{key}."));
@@ -96,7 +100,7 @@ impl<'a> Table<'a> {
 
     /// Whether the table has a key, read or not.
     pub(crate) fn has(&self, key: &str) -> bool {
-        self.place.keys.contains_key(key)
+        self.place.has(key)
     }
 
     /// Whether the keys that were read so far have no fault.

@@ -1,0 +1,57 @@
+//! Keeps a file from moving messages because it lacks a setting.
+//!
+//! A table describes the whole entry, but its author may not know of a setting that an operator has made since.
+
+use zms_core::metadata::name::shell_quoted;
+
+use super::step::{Change, Edit, Step};
+
+const PARTITIONER: &str = "partitioner";
+
+/// Refuses a step that would remove a setting which decides where messages go.
+pub(super) fn refuse_omissions(step: &mut Step<'_>) {
+    let Some(Omission { key, effect, flag }) = find(step) else { return };
+    let (kind, name) = (step.place.kind, shell_quoted(&step.place.name));
+    let reason = format!(
+        "has {key}, which the file lacks, and without it {effect}; add it to the file, or remove it with \
+         `zmsctl {kind} set {name} {flag}`"
+    );
+    step.refuse(reason);
+}
+
+struct Omission {
+    key: &'static str,
+    effect: &'static str,
+    /// The flag of `set` that removes the setting.
+    flag: &'static str,
+}
+
+const OF_PARTITIONER: Omission = Omission {
+    key: "producer.partitioner",
+    effect: "keys move to other partitions",
+    flag: "--unset-producer partitioner",
+};
+const OF_GATE: Omission =
+    Omission { key: "gate", effect: "the clients of the gray release change cluster", flag: "--no-gate" };
+const OF_BROADCAST: Omission = Omission {
+    key: "broadcast",
+    effect: "each instance gets only a part of the messages",
+    flag: "--broadcast=false",
+};
+
+fn find(step: &Step<'_>) -> Option<Omission> {
+    match step.edit.as_ref()? {
+        Edit::Topic(_, Change { before: Some(before), after }) => {
+            let drops_partitioner =
+                before.producer.contains_key(PARTITIONER) && !after.producer.contains_key(PARTITIONER);
+            let drops_gate = before.gate.is_some() && after.gate.is_none();
+            drops_partitioner.then_some(OF_PARTITIONER).or(drops_gate.then_some(OF_GATE))
+        }
+        Edit::Group(_, Change { before: Some(before), after }) => {
+            let drops_broadcast = before.broadcast && !step.place.has(OF_BROADCAST.key);
+            let drops_gate = before.gate.is_some() && after.gate.is_none();
+            drops_broadcast.then_some(OF_BROADCAST).or(drops_gate.then_some(OF_GATE))
+        }
+        _ => None,
+    }
+}
