@@ -2,15 +2,72 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering::SeqCst},
+    },
+    time::{Duration, Instant},
+};
 
-use zms_integration_tests::stall_detector::StallDetector;
-use zms_sdk::{Delivery, Message, Outcome, testing::Sandbox};
+use tracing::Level;
+use zms_integration_tests::{
+    captured_log::Log, sandbox::orders_and_billing, stall_detector::StallDetector, wait::TIMEOUT,
+};
+use zms_sdk::{Delivery, Message, Outcome, Zms, testing::Sandbox};
+
+const SENDS: usize = 500;
+
+fn runtime() -> tokio::runtime::Runtime {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap()
+}
+
+/// Starts sends, and returns the counter of their acknowledgements.
+async fn start_sends(zms: &Zms) -> Arc<AtomicUsize> {
+    let acknowledged = Arc::new(AtomicUsize::new(0));
+    for _ in 0..SENDS {
+        let counter = Arc::clone(&acknowledged);
+        let count = move |result: Result<_, _>| _ = counter.fetch_add(result.is_ok().into(), SeqCst);
+        zms.send_with("orders", Message::new("paid"), count).await;
+    }
+    acknowledged
+}
+
+#[tokio::test]
+async fn dropping_the_last_handle_waits_for_its_sends() {
+    let sandbox = orders_and_billing(2).await;
+    let zms = sandbox.connect().await.unwrap();
+    let acknowledged = start_sends(&zms).await;
+    drop(zms);
+    assert_eq!(acknowledged.load(SeqCst), SENDS);
+}
 
 #[test]
-fn dropping_without_shutdown_never_stops_a_current_thread_runtime() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    runtime.block_on(async {
+fn the_end_of_the_runtime_flushes_a_handle_that_is_never_dropped() {
+    let main = runtime();
+    let sandbox = main.block_on(orders_and_billing(2));
+    let zms = main.block_on(sandbox.connect()).unwrap();
+    let acknowledged = main.block_on(start_sends(&zms));
+    drop(main);
+    assert_eq!(acknowledged.load(SeqCst), SENDS);
+}
+
+#[tokio::test]
+async fn the_flush_of_a_dropped_handle_is_bounded_and_logs_what_is_left() {
+    let log = Log::at(Level::ERROR);
+    let sandbox = orders_and_billing(2).await;
+    let zms = sandbox.connect().await.unwrap();
+    sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
+    start_sends(&zms).await;
+    let began = Instant::now();
+    drop(zms);
+    assert!(began.elapsed() < TIMEOUT / 2);
+    assert_eq!(log.lines(&format!("before the process exits undelivered={SENDS}")), 1);
+}
+
+#[test]
+fn dropping_a_handle_without_pending_sends_never_stops_a_current_thread_runtime() {
+    runtime().block_on(async {
         let sandbox = Sandbox::start(["a", "b"]).await.unwrap();
         sandbox.topic("orders", 4, "a").await.unwrap();
         for index in 0..4 {
@@ -35,9 +92,6 @@ fn dropping_without_shutdown_never_stops_a_current_thread_runtime() {
             }
             if down {
                 sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
-            }
-            for _ in 0..100 {
-                zms.send_oneway("orders", Message::new("x"));
             }
             drop(subscriptions);
             drop(zms);

@@ -21,9 +21,9 @@
 //! # }
 //! ```
 //!
-//! Create one [`Zms`] for the process, and [close](Zms::close) it before the process exits. Keep each
-//! [`Subscription`], because dropping it stops the consumer. The SDK creates no topics. With a registry, an operator
-//! must also register each topic and group.
+//! Create one [`Zms`] for the process, and [close](Zms::close) it before the process exits. It owns its
+//! subscriptions, which run until then. The SDK creates no topics. With a registry, an operator must also register each
+//! topic and group.
 //!
 //! A handler's future must own what it uses. Give it state with a plain closure that clones it, such as
 //! `move |order| bill(database.clone(), order)`. [`Subscriber`] has the options, and handlers for JSON, batches and

@@ -195,7 +195,7 @@ async fn shutdown_from_within_a_handler_does_not_deadlock() {
 }
 
 #[tokio::test]
-async fn a_dropped_subscription_ends_in_the_background_without_blocking() {
+async fn a_dropped_subscription_without_a_handle_ends_in_the_background_without_blocking() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 5);
     let script = Recorder::new();

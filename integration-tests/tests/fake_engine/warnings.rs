@@ -17,7 +17,6 @@ use zms_sdk::{
     ClusterName, GroupName, RetryPolicy, SubscribeError, TopicName, Zms,
     admin::{Admin, Format},
     consumer::{DeadLetter, DeadLetterCallback, DeadLetterSink, Exhausted},
-    status::Health,
     testing::MemoryRegistry,
 };
 
@@ -66,34 +65,31 @@ async fn idle_workers_and_a_stuck_handler_are_each_logged_once() {
 }
 
 #[tokio::test]
-#[deny(unfulfilled_lint_expectations)]
-#[expect(unused_must_use, reason = "this test does not compile unless the compiler warns")]
-async fn a_subscription_that_is_not_stored_warns_and_fails_readiness() -> Result<(), SubscribeError> {
-    let log = Log::at(Level::WARN);
+#[deny(unused_must_use)]
+async fn a_subscription_that_is_not_stored_runs_until_its_handle_closes() -> Result<(), SubscribeError> {
     let (zms, cluster) = connect("unstored", 1).await;
-    let _never_assigns = cluster.manual_assignment();
     zms.subscribe("unstored").handle(async |_| ()).await?;
-    assert_eq!(log.lines("`shutdown` group=unstored"), 1);
-    eventually("it has ended", || !zms.health().dropped.is_empty()).await;
+    eventually("it is ready", || zms.health().is_ready()).await;
+    cluster.fill(0, 5);
+    eventually("it handles and commits", || cluster.committed(0) == Some(5)).await;
+    zms.close(TIMEOUT).await.unwrap();
+    assert!(cluster.state().members[0].left);
     let health = zms.health();
-    assert_eq!(health.subscriptions[0].health, Health::Stopped { fault: None });
-    assert!(!health.is_ready() && health.is_alive());
-
-    let stored = zms.subscribe("unstored").handle(async |_| ()).await?;
-    stored.shutdown(TIMEOUT).await.unwrap();
-    drop(stored);
-    assert!(zms.health().is_ready() && zms.health().dropped.is_empty());
-    assert_eq!(log.lines("`shutdown` group=unstored"), 1);
+    assert!(health.closed && !health.is_ready() && health.is_alive());
     Ok(())
 }
 
 #[tokio::test]
-async fn a_subscription_dropped_after_use_is_listed_and_the_handle_stays_ready() {
-    let (zms, _cluster) = connect("used", 1).await;
-    zms.subscribe("used").handle(async |_| ()).await.unwrap().ready().await.unwrap();
-    eventually("it has ended", || zms.health().subscriptions.is_empty()).await;
-    assert!(zms.health().is_ready());
-    assert_eq!(serde_json::to_value(zms.health()).unwrap()["dropped"], serde_json::json!(["used"]));
+async fn the_last_handle_stops_its_subscriptions_with_a_warning() {
+    let log = Log::at(Level::WARN);
+    let (zms, cluster) = connect("orphaned", 1).await;
+    let sub = zms.subscribe("orphaned").handle(async |_| ()).await.unwrap();
+    drop(zms);
+    cluster.fill(0, 5);
+    eventually("the subscription keeps the handle open", || cluster.committed(0) == Some(5)).await;
+    drop(sub);
+    assert_eq!(log.lines("so its subscription stops group=orphaned"), 1);
+    eventually("it leaves", || cluster.state().members[0].left).await;
 }
 
 #[tokio::test]

@@ -33,10 +33,9 @@ fn one_command_gives_a_group_both_topics_and_their_standby() {
         site.serve(async |zms| {
             let policy = RetryPolicy::new().then(Exhausted::DeadLetter).via_retry_topic();
             let later = async |_: Delivery| Outcome::RetryAfter(Duration::from_secs(3600));
-            let member = zms.subscribe(name).retry(policy).handle(later).await.unwrap();
+            zms.subscribe(name).retry(policy).handle(later).await.unwrap();
             site.send(zms, 0..3).await;
             eventually("the retries are stored", || site.committed() == 3).await;
-            drop(member);
         });
         assert_contains(&run("group set $T --retries false").expect(5).stderr, "3 waiting retries");
 

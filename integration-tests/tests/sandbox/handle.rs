@@ -170,7 +170,18 @@ async fn health_covers_subscriptions_and_the_registry() {
     let status = serde_json::to_value(zms.status()).unwrap();
     assert_eq!(status["registry"]["state"], "disconnected");
     assert!(status["sends"]["pool"]["longestWaitMs"].is_u64());
-    drop(sub);
+    sub.shutdown(TIMEOUT).await.unwrap();
     eventually("it is over", || zms.health().subscriptions.is_empty()).await;
     zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[deny(unfulfilled_lint_expectations)]
+async fn ignoring_the_results_of_a_batch_gets_a_compiler_warning() {
+    let (_sandbox, zms) = orders_on_a().await;
+    #[expect(unused_must_use, reason = "this test does not compile unless the compiler warns")]
+    zms.send_batch("orders", vec![Message::new("one")]).await;
+    #[expect(unused_must_use, reason = "likewise")]
+    zms.producer("orders").await.unwrap().send_batch(vec![Message::new("two")]).await;
+    assert_eq!(zms.status().sends.delivered, 2);
 }

@@ -120,10 +120,10 @@ async fn a_revocation_that_does_not_commit_during_the_shutdown_is_an_error() {
                     .unwrap()
                     .fail_requests(Api::OffsetCommit, &[BrokerError::GroupDenied; 10]);
             }
-            let joining = member(&other).handle(async |_: Delivery| ()).await.unwrap();
+            member(&other).handle(async |_: Delivery| ()).await.unwrap();
             eventually("the revocation has begun", || billing.inspect().counts.revocations > 0).await;
             first.ack();
-            drop((second, joining));
+            drop(second);
         };
         let (result, ()) =
             tokio::join!(zms.serve_until_signal(TIMEOUT, async |_| io::Result::Ok(())), rebalance);
@@ -144,7 +144,7 @@ async fn handlers_that_are_cut_off_while_the_server_stops_are_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stream_that_is_dropped_without_its_subscription_is_a_fault() {
+async fn a_stream_that_is_dropped_without_a_shutdown_is_a_fault() {
     let sandbox = orders_and_billing(1).await;
     let zms = sandbox.connect().await.unwrap();
     let (billing, orders) = zms.subscribe("billing").stream().await.unwrap();
@@ -161,19 +161,12 @@ async fn a_stream_that_is_dropped_without_its_subscription_is_a_fault() {
 async fn a_stream_that_is_dropped_as_part_of_a_shutdown_is_no_fault() {
     let sandbox = orders_and_billing(1).await;
     let zms = sandbox.connect().await.unwrap();
-    let start = async || {
-        let (reader, orders) = zms.standalone("orders").stream().await.unwrap();
-        reader.ready().await.unwrap();
-        (reader, orders)
-    };
-    let (reader, orders) = start().await;
+    let (reader, orders) = zms.standalone("orders").stream().await.unwrap();
+    reader.ready().await.unwrap();
     drop(orders);
     tokio::task::yield_now().await;
     reader.shutdown(TIMEOUT).await.unwrap();
     reader.ended().await.unwrap();
-
-    let (reader, orders) = start().await;
-    drop((orders, reader));
     eventually("it has ended", || zms.health().subscriptions.is_empty()).await;
     zms.serve_until_signal(TIMEOUT, async |_| io::Result::Ok(())).await.unwrap();
 }

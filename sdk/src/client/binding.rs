@@ -181,6 +181,7 @@ impl Zms {
             claim: Box::new(Registration { guard, _lease: lease }),
             other_topics: Vec::new(),
             retries: None,
+            owner: Some(Arc::clone(&self.inner) as _),
             failure_topics: FailureTopics::default(),
         }
     }

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 use zms_core::{
     metadata::{BrokerKind, path},
     stats::statistics::Reporter,
@@ -12,6 +13,7 @@ use super::{
     error::ConnectError,
     failure_routes::FailureRoutes,
     handle::{Inner, Zms},
+    owner::Owner,
     status::metrics_sampler,
     subscriptions::{Subscriptions, client_sampler},
 };
@@ -305,7 +307,9 @@ impl ZmsBuilder {
     /// # Errors
     /// [`ConnectError`] if the options are invalid, or the registry is unreachable and there is no snapshot.
     pub async fn connect(self) -> Result<Zms, ConnectError> {
-        on_own_runtime(self.start()).await
+        let zms = on_own_runtime(self.start()).await?;
+        zms.inner.flush_with_current_runtime();
+        Ok(zms)
     }
 
     async fn start(mut self) -> Result<Zms, ConnectError> {
@@ -373,7 +377,7 @@ impl ZmsBuilder {
             None => Statistics::off(),
         };
         let zms = Zms {
-            inner: Arc::new(Inner {
+            inner: Arc::new(Owner::new(Inner {
                 failure_routes: FailureRoutes::new(Arc::clone(&registry), Arc::clone(&resolver)),
                 statistics,
                 producers,
@@ -385,9 +389,11 @@ impl ZmsBuilder {
                 resolver,
                 subscriptions,
                 consumers: self.consumers,
-            }),
+                is_settled: false.into(),
+                gone: CancellationToken::new().drop_guard(),
+            })),
         };
-        tokio::spawn(publish(self.metrics, metrics_sampler(&zms.inner)));
+        tokio::spawn(publish(self.metrics, metrics_sampler(&zms.inner.shared)));
         Ok(zms)
     }
 

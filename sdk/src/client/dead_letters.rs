@@ -11,8 +11,8 @@ use crate::{
 
 /// Sends dead letters through the handle's producers.
 ///
-/// It holds the producers rather than the handle, so a subscription that outlives the last clone of its handle can still
-/// publish. [`Zms::close`](super::Zms::close) closes the producers only after the subscriptions have stopped.
+/// It holds the producers rather than the handle, which a subscription must not keep open by itself.
+/// [`Zms::close`](super::Zms::close) closes the producers only after the subscriptions have stopped.
 pub(super) struct DeadLetterSender(pub(super) Arc<Resolver>);
 
 impl DeadLetterSink for DeadLetterSender {

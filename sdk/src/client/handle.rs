@@ -1,14 +1,25 @@
 //! The [`Zms`] handle: subscriptions, status and shutdown. Its send methods are in `send.rs`.
 
-use std::{fmt, panic::resume_unwind, path::PathBuf, sync::Arc, time::Duration};
+use std::{
+    fmt,
+    panic::resume_unwind,
+    path::PathBuf,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use tokio::time::Instant;
+use tokio_util::sync::DropGuard;
 
 use super::{
     builder::ZmsBuilder,
     error::{CloseError, ConnectError},
     failure_routes::FailureRoutes,
     health::{SilentCluster, StaleTopic, UnusableTopic, ZmsHealth},
+    owner::Owner,
     status::Status,
     subscriptions::Subscriptions,
 };
@@ -29,12 +40,15 @@ const LEAVE_TIME: Duration = Duration::from_secs(2);
 ///
 /// A process needs only one. Clones are cheap and share it.
 ///
-/// Call [`close`](Self::close) at shutdown. If the last clone is dropped instead, the clients close in the background and
-/// fail any message that they cannot deliver by then. A subscription that is still running keeps them open for its dead
-/// letters.
+/// Call [`close`](Self::close) at shutdown, because only that reports what was left unfinished. The handle owns its
+/// subscriptions, and stays open while a clone or a [`Subscription`](crate::Subscription) exists.
+///
+/// Dropping the last of those without a close **blocks the thread** for up to 5 s while sends have no result, and
+/// logs an error with the number that is left. The handle then closes in the background. The end of the runtime that
+/// has connected flushes in the same way, so a return from `main` also covers a clone in a static or in a handler.
 #[derive(Clone)]
 pub struct Zms {
-    pub(super) inner: Arc<Inner>,
+    pub(super) inner: Arc<Owner>,
 }
 
 pub(super) struct Inner {
@@ -51,6 +65,10 @@ pub(super) struct Inner {
     pub(super) statistics: Statistics,
     /// The configured defaults of subscriptions.
     pub(super) consumers: Configured,
+    /// The application has called `close`, or the drop of its last handle has flushed.
+    pub(super) is_settled: AtomicBool,
+    /// Ends the task that waits for the end of the application's runtime.
+    pub(super) gone: DropGuard,
 }
 
 impl Zms {
@@ -159,7 +177,8 @@ impl Zms {
         ZmsHealth {
             registry_away: inner.router.away_since(),
             subscriptions: inner.subscriptions.health(),
-            dropped: inner.subscriptions.dropped(),
+            closed: inner.subscriptions.is_closed(),
+            dropped: Vec::new(),
             silent: SilentCluster::group(inner.producers.unanswered()),
             refused_downgrades: inner.router.refused_downgrades(),
             stale: inner
@@ -187,8 +206,9 @@ impl Zms {
     /// [`CloseError`] if a message in the buffer has failed during the close, or a handler was running at the
     /// deadline. The handle is closed regardless.
     pub async fn close(&self, timeout: Duration) -> Result<(), CloseError> {
+        self.inner.is_settled.store(true, Relaxed);
         // A separate task completes the shutdown even if the caller is a handler that the shutdown cancels.
-        let closing = background().spawn(Arc::clone(&self.inner).close(timeout));
+        let closing = background().spawn(Arc::clone(&self.inner.shared).close(timeout));
         closing.await.unwrap_or_else(|error| resume_unwind(error.into_panic()))
     }
 }
@@ -197,6 +217,14 @@ impl Inner {
     async fn close(self: Arc<Self>, timeout: Duration) -> Result<(), CloseError> {
         let timeout = bounded(timeout);
         let deadline = Instant::now() + timeout;
+        let stopped = self.stop(timeout).await;
+        self.leave_registry(deadline.saturating_duration_since(Instant::now())).await;
+        stopped
+    }
+
+    /// Stops the subscriptions, the producers and the router, in that order.
+    pub(super) async fn stop(&self, timeout: Duration) -> Result<(), CloseError> {
+        let deadline = Instant::now() + timeout;
         let left = || deadline.saturating_duration_since(Instant::now());
         self.producers.begin_close();
         // Subscriptions get at most half of the time, which leaves some for the flush.
@@ -204,7 +232,6 @@ impl Inner {
             tokio::join!(self.subscriptions.stop_all(timeout / 2), self.statistics.close(timeout / 4));
         let undelivered = self.producers.close(left().saturating_sub((left() / 4).min(LEAVE_TIME))).await;
         self.router.close(left()).await;
-        self.leave_registry(left()).await;
         if subscriptions + undelivered == 0 {
             return Ok(());
         }

@@ -20,11 +20,11 @@ pub struct ZmsHealth {
     pub registry_away: Option<SystemTime>,
     /// The running subscriptions, and those that have failed and were not restarted.
     pub subscriptions: Vec<SubscriptionHealth>,
-    /// Groups whose [`Subscription`](crate::Subscription) was dropped without a shutdown, until they are subscribed to again.
-    /// JSON omits an empty list.
-    ///
-    /// A subscription that was dropped before its first assignment, and never waited for, also stays in `subscriptions` as
-    /// [`Health::Stopped`], so the handle is not ready. A later drop may be deliberate and does not affect readiness.
+    /// Whether the handle is closing or closed. JSON omits `false`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub closed: bool,
+    /// Always empty, because a dropped [`Subscription`](crate::Subscription) keeps running.
+    #[doc(hidden)]
     #[serde(serialize_with = "serialize::texts", skip_serializing_if = "Vec::is_empty")]
     pub dropped: Vec<GroupName>,
     /// Topics that cannot be sent to, because no client can be opened for their cluster.
@@ -117,13 +117,13 @@ pub struct UnusableTopic {
 }
 
 impl ZmsHealth {
-    /// Returns whether every subscription is consuming, and every topic in use has a client. For a readiness
-    /// probe.
+    /// Returns whether the handle is open, every subscription is consuming, and every topic in use has a client.
+    /// For a readiness probe.
     ///
     /// A service stays ready while a cluster does not answer its sends. Such an outage affects all instances
     /// alike, so a probe would take the whole service down. Check [`silent`](Self::silent) if you want that.
     pub fn is_ready(&self) -> bool {
-        self.unusable.is_empty() && self.subscriptions.iter().all(|one| one.health.is_ready())
+        !self.closed && self.unusable.is_empty() && self.subscriptions.iter().all(|one| one.health.is_ready())
     }
 
     /// Returns whether no subscription has failed. For a liveness probe: any other problem either resolves itself or would

@@ -81,7 +81,7 @@ impl Zms {
     /// # use zms_sdk::{Delivery, Zms};
     /// # async fn service() -> Result<(), Box<dyn std::error::Error>> {
     /// let zms = Zms::connect("zk1:2181").await?;
-    /// let _billing = zms.subscribe("billing").handle(|order: Delivery| async move { println!("{order:?}") }).await?;
+    /// zms.subscribe("billing").handle(|order: Delivery| async move { println!("{order:?}") }).await?;
     /// zms.run_until_signal(Duration::from_secs(20)).await?;
     /// # Ok(())
     /// # }
@@ -142,7 +142,7 @@ impl Zms {
         };
         info!(cause, "shutting down");
         let (deadline, limit) = (Instant::now() + timeout, timeout / 2);
-        // Before the server stops, because that may drop a subscription.
+        // Before the server stops, because that may end a subscription.
         let running = subscriptions.running();
         let final_commits: Vec<_> = running.iter().cloned().map(FinalCommit::watch).collect();
         let earlier_fault = subscriptions

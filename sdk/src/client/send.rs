@@ -83,7 +83,7 @@ impl Zms {
     /// Until the topic has a route, its messages wait in the send buffer in call order. Up to 1,000 topics can wait at a
     /// time. [`Status::sends`](super::Status::sends) counts the messages that are dropped or fail.
     pub fn send_oneway(&self, topic: &str, message: Message) {
-        let Inner { resolver, producers, .. } = &*self.inner;
+        let Inner { resolver, producers, .. } = &**self.inner;
         match resolver.resolve(topic, Demand::Background).map(Producer::new) {
             Ok(producer) => producer.send_oneway(message),
             Err(ResolveError::NotYet { .. }) => {
@@ -146,6 +146,7 @@ impl Zms {
     /// assert!(results.iter().all(|result| result.is_ok()));
     /// # Ok::<_, Box<dyn std::error::Error>>(()) }).unwrap();
     /// ```
+    #[must_use = "each message can fail by itself, and only its result says so"]
     pub async fn send_batch(&self, topic: &str, messages: Vec<Message>) -> Vec<Result<Receipt, SendError>> {
         match self.producer_for(topic, &messages).await {
             Ok(producer) => producer.send_batch(messages).await,

@@ -9,7 +9,7 @@ use zms_core::metadata::name::GroupName;
 
 use super::health::SubscriptionHealth;
 use crate::{
-    consumer::{Dropped, Fault, Health, SubscribeError, SubscriptionControl},
+    consumer::{Fault, Health, SubscribeError, SubscriptionControl},
     producer::Producers,
     routing::ResolveError,
     telemetry::statistics::{ClientSampler, Clients},
@@ -18,8 +18,8 @@ use crate::{
 /// The shutdown timeout of a subscription that starts while its handle is closing.
 const LATE_START_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How many ended subscriptions each list of the health report keeps.
-const MAX_ENDED: usize = 64;
+/// How many failed subscriptions the health report keeps.
+const MAX_FAILED: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Subscriptions {
@@ -32,10 +32,8 @@ pub(super) struct Subscriptions {
 struct SubscriptionTable {
     running: BTreeMap<SubscriptionKey, Option<SubscriptionControl>>,
     readers: u64,
-    /// Subscriptions that failed or were dropped unused, oldest first, until their group is subscribed to again.
-    failed: Vec<(GroupName, Option<Fault>)>,
-    /// Groups whose subscription was dropped, until they are subscribed to again.
-    dropped: Vec<GroupName>,
+    /// Subscriptions that have failed, oldest first, until their group is subscribed to again.
+    failed: Vec<(GroupName, Fault)>,
     closed: bool,
 }
 
@@ -108,13 +106,16 @@ impl Subscriptions {
             (table.running.values().flatten().cloned().collect::<Vec<_>>(), table.failed.clone())
         };
         let running = controls.iter().map(|one| (one.group().clone(), one.health()));
-        let ended = failed.into_iter().map(|(group, fault)| (group, Health::Stopped { fault }));
+        let ended = failed.into_iter().map(|(group, fault)| (group, Health::Stopped { fault: Some(fault) }));
         running.chain(ended).map(|(group, health)| SubscriptionHealth { group, health }).collect()
     }
 
-    /// Groups whose subscription ended because it was dropped.
-    pub(super) fn dropped(&self) -> Vec<GroupName> {
-        self.table.lock().dropped.clone()
+    pub(super) fn is_closed(&self) -> bool {
+        self.table.lock().closed
+    }
+
+    pub(super) fn running(&self) -> Vec<SubscriptionControl> {
+        self.table.lock().running.values().flatten().cloned().collect()
     }
 
     /// Returns the subscriptions that belong to a group.
@@ -133,20 +134,16 @@ impl Subscriptions {
 
 #[cfg(feature = "signal")]
 impl Subscriptions {
-    pub(super) fn running(&self) -> Vec<SubscriptionControl> {
-        self.table.lock().running.values().flatten().cloned().collect()
-    }
-
     /// Returns the faults of the subscriptions that have ended with one and were not restarted, oldest first.
     pub(super) fn faults(&self) -> Vec<Fault> {
-        self.table.lock().failed.iter().filter_map(|(_, fault)| fault.clone()).collect()
+        self.table.lock().failed.iter().map(|(_, fault)| fault.clone()).collect()
     }
 
     /// Waits until there are [`faults`](Self::faults) or the handle starts to close.
     pub(super) async fn failed_or_closed(&self) {
         loop {
             let ending = self.ending.notified();
-            if !self.faults().is_empty() || self.table.lock().closed {
+            if !self.faults().is_empty() || self.is_closed() {
                 return;
             }
             ending.await;
@@ -162,7 +159,6 @@ impl SubscriptionGuard {
             control.order(LATE_START_TIMEOUT);
         } else {
             table.failed.retain(|(group, _)| group != control.group());
-            table.dropped.retain(|group| group != control.group());
             table.running.insert(self.key.clone(), Some(control));
         }
     }
@@ -175,20 +171,11 @@ impl Drop for SubscriptionGuard {
         let group = ended.group();
         // A panicking poll loop releases its entry before it records the fault.
         let panicked = std::thread::panicking().then(|| Fault::Panicked { group: group.clone() });
-        let fault = ended.fault().or(panicked);
-        if fault.is_some() || ended.dropped() == Some(Dropped::Unused) {
-            push_bounded(&mut table.failed, (group.clone(), fault));
-            self.subscriptions.ending.notify_waiters();
+        let Some(fault) = ended.fault().or(panicked) else { return };
+        if table.failed.len() == MAX_FAILED {
+            table.failed.remove(0);
         }
-        if ended.dropped().is_some() && !table.dropped.contains(group) {
-            push_bounded(&mut table.dropped, group.clone());
-        }
+        table.failed.push((group.clone(), fault));
+        self.subscriptions.ending.notify_waiters();
     }
-}
-
-fn push_bounded<T>(list: &mut Vec<T>, item: T) {
-    if list.len() == MAX_ENDED {
-        list.remove(0);
-    }
-    list.push(item);
 }

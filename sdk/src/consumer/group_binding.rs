@@ -17,7 +17,7 @@ use zms_core::{
 use super::{
     control::{
         combine,
-        context::{Dropped, Phase, RegistryProbe, SubscriptionContext},
+        context::{Phase, RegistryProbe, SubscriptionContext},
         failure_topics::FailureTopics,
         inspect, retry_health,
         stop::StopDeadline,
@@ -55,9 +55,14 @@ pub(crate) struct GroupBinding {
     pub(crate) other_topics: Vec<GroupBinding>,
     /// The binding of the group that reads the retry topic, if the entry or the retry policy asks for it.
     pub(crate) retries: Option<Box<GroupBinding>>,
+    /// The handle that stops the subscription, if the [`Subscription`](super::Subscription) need not.
+    pub(crate) owner: Option<SubscriptionOwner>,
     /// Set by [`PendingBinding::resolve`].
     pub(crate) failure_topics: FailureTopics,
 }
+
+/// Keeps a handle open. The poll loops must not hold one, or a dropped handle would never close.
+pub(crate) type SubscriptionOwner = Arc<dyn Send + Sync>;
 
 /// A subscription's claim on its group. The poll loop drops it after leaving the group.
 pub(crate) trait GroupClaim: Send {
@@ -224,11 +229,6 @@ impl SubscriptionControl {
     #[cfg(feature = "signal")]
     pub(crate) fn failed_final_commits(&self) -> u64 {
         self.0.iter().map(|context| context.shared.stats.failed_final_commits.value()).sum()
-    }
-
-    /// Set if the application dropped the subscription without shutting it down.
-    pub(crate) fn dropped(&self) -> Option<Dropped> {
-        self.first().dropped.get().copied()
     }
 
     /// Waits until every topic has ended, and returns the number of handlers that were still running.

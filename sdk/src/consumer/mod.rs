@@ -37,7 +37,6 @@ mod subscriber;
 mod subscription;
 mod worker;
 
-pub(crate) use self::control::context::Dropped;
 pub(crate) use self::cutover::RegistrationHandle;
 #[cfg(feature = "testing")]
 pub(crate) use self::handler::{

@@ -1,15 +1,6 @@
 //! The handle of a running subscription.
 
-use std::{
-    fmt,
-    future::pending,
-    num::NonZeroUsize,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{fmt, future::pending, num::NonZeroUsize, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
 
@@ -17,12 +8,12 @@ use zms_core::metadata::name::ClusterName;
 
 use super::{
     control::{
-        context::{Dropped, Phase, SubscriptionContext},
+        context::{Phase, SubscriptionContext},
         health_monitor::Failures,
         seek_queue::{SeekError, SeekRequest, SeekTo},
         stop::StopDeadline,
     },
-    group_binding::SubscriptionControl,
+    group_binding::{SubscriptionControl, SubscriptionOwner},
     handler::{assignment::calling_client, delivery::Origin},
     partition::pauses::Paused,
     status::{
@@ -35,27 +26,25 @@ use super::{
 
 /// A running subscription.
 ///
-/// Dropping it without [`shutdown`](Self::shutdown) ends it in the background: running handlers get a few seconds to
-/// finish, offsets are committed, and the member leaves the group.
-///
-/// Such a drop is often a mistake, so it logs a warning and shows in [`ZmsHealth::dropped`](crate::ZmsHealth::dropped).
-#[must_use = "dropping a subscription ends it; keep it in a variable for as long as messages should be handled"]
+/// Its [`Zms`](crate::Zms) handle owns it, so dropping this value stops nothing. It runs until
+/// [`shutdown`](Self::shutdown), a [`Fault`], or the end of the handle. Like a clone of the handle, this value keeps
+/// the handle open.
 pub struct Subscription {
     control: SubscriptionControl,
     /// Set if the group has several topics.
     slots: Option<Arc<CallSlots>>,
     drop_limit: Duration,
-    /// Whether the application has waited for `ready` or `ended`.
-    awaited: AtomicBool,
+    owner: Option<SubscriptionOwner>,
 }
 
 impl Subscription {
     pub(crate) fn new(
         control: SubscriptionControl,
+        owner: Option<SubscriptionOwner>,
         slots: Option<Arc<CallSlots>>,
         drop_limit: Duration,
     ) -> Self {
-        Self { control, slots, drop_limit, awaited: AtomicBool::new(false) }
+        Self { control, slots, drop_limit, owner }
     }
 
     /// Returns a future that completes when the subscription starts to shut down. If `handler_ended` completes first, the
@@ -98,7 +87,6 @@ impl Subscription {
     /// Fails if the client cannot be created with the current settings, if it shares no assignor with the group's
     /// members, or if the subscription has ended.
     pub async fn ready(&self) -> Result<(), NotReady> {
-        self.awaited.store(true, Relaxed);
         try_join_all(self.control.own().iter().map(|context| self.topic_ready(context))).await.map(drop)
     }
 
@@ -123,7 +111,6 @@ impl Subscription {
     /// # Errors
     /// Returns the [`Fault`] if the subscription ended without being shut down.
     pub async fn ended(&self) -> Result<(), Fault> {
-        self.awaited.store(true, Relaxed);
         self.control.closed().await;
         self.control.fault().map_or(Ok(()), Err)
     }
@@ -324,16 +311,10 @@ fn change_pauses(contexts: &[Arc<SubscriptionContext>], change: impl Fn(&mut Pau
 
 impl Drop for Subscription {
     fn drop(&mut self) {
-        let context = self.control.first();
-        if context.stop.deadline().is_none() && self.control.fault().is_none() {
-            let is_used = *self.awaited.get_mut() || self.control.0.iter().any(|topic| topic.view().has_run);
-            context.dropped.get_or_init(|| if is_used { Dropped::AfterUse } else { Dropped::Unused });
-            tracing::warn!(
-                group = %context.group,
-                "the subscription was dropped and handles no more messages; keep it in a variable, or end it with `shutdown`"
-            );
+        // Nothing else could stop it.
+        if self.owner.is_none() {
+            self.control.order(self.drop_limit);
         }
-        self.control.order(self.drop_limit);
     }
 }
 

@@ -24,7 +24,7 @@ use super::{
     clients::CLOSE_GRACE,
     handle::Producer,
     options::{ProducerConfig, ProducerConfigError, check_max_message},
-    pipeline::{HoldReason, ProducerShared, TopicPipeline},
+    pipeline::{HoldReason, ProducerShared, TopicPipeline, in_delivery_report},
     status::{PoolStats, ProducerStats, TopicMetrics},
     topics::{Resolver, TopicRef, TopicTable, detect_recreation, maintain, report_reachability},
 };
@@ -39,6 +39,7 @@ const CLOSE_OVERRUN: Duration = Duration::from_millis(2_500);
 /// The most time that a close leaves to the clients' own flush.
 const LAST_FLUSH: Duration = Duration::from_millis(500);
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(50);
+const BLOCKING_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Owns the topics of one handle, and the clients and send buffer that they share.
 ///
@@ -180,6 +181,24 @@ impl Producers {
         }
     }
 
+    /// Like [`flush`](Self::flush), for up to `limit` and without a runtime. Returns the number of messages that
+    /// have failed meanwhile or still have no result.
+    pub(crate) fn flush_blocking(&self, limit: Duration) -> usize {
+        let is_flushed = || self.topics.pipelines().iter().all(|pipeline| pipeline.is_flushed());
+        // A callback would wait for itself.
+        if in_delivery_report() || is_flushed() {
+            return 0;
+        }
+        let failed_before = self.shared.counters.undelivered.value();
+        // The application may have paused tokio's clock.
+        let began = std::time::Instant::now();
+        let _flushing = self.shared.clients.flush_early(None);
+        while !is_flushed() && began.elapsed() < limit {
+            std::thread::sleep(BLOCKING_POLL_INTERVAL);
+        }
+        self.undelivered_since(failed_before)
+    }
+
     /// Makes [`close`](Self::close) report the sends that fail from now on.
     pub(crate) fn begin_close(&self) {
         self.failed_before_close.get_or_init(|| self.shared.counters.undelivered.value());
@@ -247,11 +266,14 @@ impl Producers {
     /// Returns the number of records that have no result yet or have failed since closing began. A record that
     /// fails during the call may count twice.
     fn undelivered(&self) -> usize {
+        self.undelivered_since(self.failed_before_close.get().copied().unwrap_or(0))
+    }
+
+    fn undelivered_since(&self, failed_before: u64) -> usize {
         let counters = &self.shared.counters;
         let in_flight: usize = self.topics.pipelines().iter().map(|pipeline| pipeline.in_flight()).sum();
         let incomplete = in_flight + counters.held_now.load(Ordering::Acquire);
-        let failed =
-            counters.undelivered.value().saturating_sub(self.failed_before_close.get().copied().unwrap_or(0));
+        let failed = counters.undelivered.value().saturating_sub(failed_before);
         incomplete.saturating_add(usize::try_from(failed).unwrap_or(usize::MAX))
     }
 

@@ -51,6 +51,6 @@ async fn late_writes_to_the_source_are_handled_and_reported() {
     let report = run_to_end(run).await;
     assert_eq!((report.ending, report.stragglers), (MigrationOutcome::Moved(cluster("b")), 3));
     assert_eq!(*handled.lock().unwrap(), ["first", "late", "late", "late"]);
-    drop(subscription);
+    subscription.shutdown(CLOSE_TIMEOUT).await.unwrap();
     zms.close(CLOSE_TIMEOUT).await.unwrap();
 }

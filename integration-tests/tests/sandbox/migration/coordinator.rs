@@ -57,7 +57,7 @@ async fn empty_group_migrates_and_resumes_at_its_offsets() {
     let subscription = handled.join(service.subscribe("billing")).await;
     send(&service, "before").await;
     handled.at_least(1).await;
-    drop(subscription);
+    subscription.shutdown(TIMEOUT).await.unwrap();
     service.close(TIMEOUT).await.unwrap();
 
     let moved = tokio::time::timeout(TIMEOUT, sandbox.migrate("orders", "b")).await;

@@ -38,7 +38,6 @@ pub(crate) struct SubscriptionContext {
     pub(crate) health_monitor: HealthMonitor,
     /// The fault that ended the subscription.
     pub(crate) fault: OnceLock<Fault>,
-    pub(crate) dropped: OnceLock<Dropped>,
     pub(crate) phase: watch::Sender<Phase>,
     /// The subscription's retry topic, if it has one.
     pub(crate) retries: Option<Arc<RetryStore>>,
@@ -101,15 +100,6 @@ pub(crate) struct RegistryProbe {
     pub(crate) links: LinkWatch,
 }
 
-/// The state in which the application dropped a subscription that it had not shut down.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Dropped {
-    /// It had no assignment yet and was never waited for: the application did not store it.
-    Unused,
-    /// The drop may be deliberate.
-    AfterUse,
-}
-
 impl SubscriptionContext {
     pub(crate) fn new(
         shared: Arc<SubscriptionShared>,
@@ -125,7 +115,6 @@ impl SubscriptionContext {
             seeks: SeekQueue::default(),
             health_monitor: HealthMonitor::default(),
             fault: OnceLock::new(),
-            dropped: OnceLock::new(),
             phase: watch::Sender::new(Phase::Opening),
             retries: None,
             registry,

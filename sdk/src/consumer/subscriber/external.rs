@@ -43,7 +43,9 @@ impl Subscriber {
         max: Option<usize>,
         start_worker: impl Fn(ExternalWorker) + Send + Sync + 'static,
     ) -> Result<Subscription, SubscribeError> {
-        let binding = self.pending.resolve(&mut self.options).await?;
+        let mut binding = self.pending.resolve(&mut self.options).await?;
+        // A binding keeps its subscriptions itself. It drops a running one only if its start was cancelled.
+        let _handle = binding.owner.take();
         let batch_size = max.map_or(Ok(BatchSize::One), |max| batch_size_of(&binding, max))?;
         let runtime = runtime_of(&binding)?;
         let group = binding.group.clone();

@@ -57,6 +57,8 @@ pub struct Subscriber {
 
 impl Subscriber {
     /// Creates a builder for `group` that follows `route`. If the channel closes, the last route stays in effect.
+    ///
+    /// No handle owns such a subscription, so dropping the [`Subscription`] ends it in the background.
     pub fn new(group: GroupName, engine: Arc<dyn Engine>, route: watch::Receiver<Arc<GroupRoute>>) -> Self {
         Self::pending(PendingBinding::new(async |_| {
             Ok(GroupBinding {
@@ -70,6 +72,7 @@ impl Subscriber {
                 claim: Box::new(()),
                 other_topics: Vec::new(),
                 retries: None,
+                owner: None,
                 failure_topics: FailureTopics::default(),
             })
         }))

@@ -43,6 +43,7 @@ pub(super) fn start(
         options.runtime = Some(runtime_of(&binding)?);
     }
     let (group, others) = (binding.group.clone(), std::mem::take(&mut binding.other_topics));
+    let owner = binding.owner.take();
     let invalid = |reason| SubscribeError::Option { group: group.clone(), reason };
     let workers = options.check().map_err(invalid)?;
     if matches!(batch_size, BatchSize::One) && !options.batch_wait.is_zero() {
@@ -81,7 +82,7 @@ pub(super) fn start(
         super::health_report::publish(control.clone(), index, writer);
     }
     failure_topics.watch(&control.0[0], is_member);
-    Ok(Subscription::new(control, limiter.slots.clone(), options.stop_timeout()))
+    Ok(Subscription::new(control, owner, limiter.slots.clone(), options.stop_timeout()))
 }
 
 /// Refuses the options under which one offset for each log cannot describe what has been handled.

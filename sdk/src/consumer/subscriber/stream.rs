@@ -12,11 +12,12 @@ use crate::consumer::{
     },
 };
 
-/// How long the application has to shut down or drop a subscription whose stream it has dropped.
+/// How long the application has to shut down a subscription whose stream it has dropped.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 
 impl Subscriber {
-    /// Starts the subscription, and returns it with a stream of its messages. Keep both: dropping either ends it.
+    /// Starts the subscription, and returns it with a stream of its messages. Dropping the stream without a
+    /// shutdown ends the subscription with [`Fault::StreamDropped`].
     ///
     /// Each message must be [acknowledged](crate::consumer::PendingDelivery::ack). The application can hold as many as
     /// the [buffer limits](Self::max_buffered_messages) allow, and acknowledge them in any order. It also decides how

@@ -22,14 +22,15 @@ const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(20);
 impl TopicPipeline {
     /// Waits until no record is staged, held or in flight and all callbacks have returned.
     pub(crate) async fn flush(&self) {
-        let is_flushed = || {
-            // All counts are read under the locks, so that a record that a callback sends is not missed.
-            let (staged, state) = (self.open_block.lock(), self.state.lock());
-            staged.is_none() && state.len() == 0 && state.completing == 0 && self.gate.in_flight() == 0
-        };
-        while !is_flushed() {
+        while !self.is_flushed() {
             let _elapsed_or_notified = timeout(FLUSH_POLL_INTERVAL, self.progress.notified()).await;
         }
+    }
+
+    pub(crate) fn is_flushed(&self) -> bool {
+        // All counts are read under the locks, so that a record that a callback sends is not missed.
+        let (staged, state) = (self.open_block.lock(), self.state.lock());
+        staged.is_none() && state.len() == 0 && state.completing == 0 && self.gate.in_flight() == 0
     }
 
     /// Fails new sends. Held records are still sent if the topic is released before [`abort`](Self::abort).
