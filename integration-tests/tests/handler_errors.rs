@@ -53,6 +53,7 @@ fn a_wrong_handler_gets_one_error_that_names_the_right_method() {
         // A library cannot add advice to the error about the number of arguments.
         ("handle(|_: u32, _: Delivery| async {})", "expected to take 1 argument"),
         ("handle(|_: Delivery| async { true })", "`Outcome`"),
+        ("handle_blocking(|_: Delivery| Err::<(), u8>(1))", "`Box<dyn Error + Send + Sync>`"),
         ("handle_blocking(|_: Delivery| async {})", "`handle`"),
         ("handle_blocking(|_: Batch| ())", "`handle_batch_blocking`"),
         ("handle_json(|_: u32, _: Delivery| ())", "`handle_blocking`"),

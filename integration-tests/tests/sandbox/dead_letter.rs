@@ -11,7 +11,7 @@ use zms_sdk::{
     ClusterName, Delivery, Message, RetryPolicy, SubscribeError, Subscription, Zms,
     consumer::Exhausted,
     status::{Cause, Counts, Health},
-    testing::Sandbox,
+    testing::{Api, BrokerError, Sandbox},
 };
 
 const QUICK: RetryPolicy = RetryPolicy::new()
@@ -219,4 +219,32 @@ async fn a_group_name_that_is_not_valid_in_a_topic_name_needs_an_explicit_dead_l
             .2
             .contains(&("__zms.dlq.group".into(), "order service".into()))
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_handlers_send_is_permanent_only_if_its_message_is_the_cause() {
+    let sandbox = orders_and_billing(1).await;
+    sandbox.topic("dlq.billing", 1, "a").await.unwrap();
+    sandbox.topic("invoices", 1, "b").await.unwrap();
+    let zms = connect(&sandbox).await;
+    let sender = zms.clone();
+    let forward = move |order: Delivery| {
+        let (zms, invoice) = (sender.clone(), Message::new(vec![0; order.json().unwrap()]));
+        async move { zms.send("invoices", invoice).await }
+    };
+    let billing = zms.subscribe("billing").retry(QUICK.attempts(u32::MAX)).handle(forward).await.unwrap();
+    zms.send("orders", Message::new("2000000")).await.unwrap();
+    eventually("the large one is a dead letter", || counts(&billing).dead_lettered == 1).await;
+    assert_eq!(counts(&billing).failures, 1);
+
+    // A write fence gives the second error.
+    for (error, handled) in [(BrokerError::TopicDenied, 2), (BrokerError::MessageTooLarge, 3)] {
+        let failures = counts(&billing).failures;
+        sandbox.cluster("b").unwrap().fail_requests(Api::Produce, &[error; 4]);
+        zms.send("orders", Message::new("10")).await.unwrap();
+        eventually("it is handled", || counts(&billing).handled == handled).await;
+        assert!(counts(&billing).failures > failures, "{error:?}");
+        assert_eq!(counts(&billing).dead_lettered, 1, "{error:?}");
+    }
+    zms.close(TIMEOUT).await.unwrap();
 }

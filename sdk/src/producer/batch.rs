@@ -35,6 +35,7 @@ impl Producer {
     /// println!("{} messages to try again", failed.len());
     /// # }
     /// ```
+    #[must_use = "each message can fail by itself, and only its result says so"]
     pub async fn send_batch(&self, messages: Vec<Message>) -> Vec<SendResult> {
         let count = messages.len();
         let mut results = Vec::new();

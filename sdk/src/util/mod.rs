@@ -7,6 +7,7 @@ pub(crate) mod error;
 pub(crate) mod heap;
 pub(crate) mod log_throttle;
 pub(crate) mod panic;
+pub(crate) mod permanence;
 pub(crate) mod runtime;
 pub(crate) mod serialize;
 pub(crate) mod thread;

@@ -89,3 +89,19 @@ async fn a_permanent_error_of_a_batch_dead_letters_only_the_message_that_causes_
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("bad order")]
+struct BadOrder(#[from] PermanentError);
+
+#[tokio::test]
+async fn the_source_of_a_handlers_own_error_makes_it_permanent() {
+    let (fixture, cluster) = Fixture::new(1);
+    cluster.fill(0, 1);
+    let (subscriber, letters) = with_dead_letters(&fixture, u32::MAX);
+    let sub =
+        subscriber.handle_blocking(|_| Err::<(), _>(BadOrder(PermanentError::new("no id")))).await.unwrap();
+    eventually("it is done", || cluster.committed(0) == Some(1)).await;
+    assert_eq!(letters.all(), [(0, 1, "bad order: no id".to_owned())]);
+    sub.shutdown(TIMEOUT).await.unwrap();
+}

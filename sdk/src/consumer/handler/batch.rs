@@ -1,6 +1,6 @@
 //! The argument and the result of a batch handler.
 
-use std::{fmt::Display, slice, vec};
+use std::{error::Error, slice, vec};
 
 use super::{
     delivery::Delivery,
@@ -61,7 +61,8 @@ impl<'a> IntoIterator for &'a Batch {
 #[diagnostic::on_unimplemented(
     message = "a batch handler cannot return `{Self}`",
     label = "expected `()`, an `Outcome`, a `Vec<Outcome>`, or a `Result` of one of them",
-    note = "pass an async handler to `handle_batch`, and any other to `handle_batch_blocking`"
+    note = "pass an async handler to `handle_batch`, and any other to `handle_batch_blocking`",
+    note = "the error of a `Result` must convert into `Box<dyn Error + Send + Sync>`"
 )]
 pub trait IntoOutcomes {
     /// Converts the value into outcomes.
@@ -120,14 +121,6 @@ impl<T: IntoOutcome> IntoOutcomes for T {
         let (outcome, reason) = self.into_outcome();
         Outcomes::Same(outcome, reason)
     }
-
-    fn into_outcomes_with_causes(self) -> Outcomes
-    where
-        Self: 'static,
-    {
-        let (outcome, reason) = self.into_outcome_with_causes();
-        Outcomes::Same(outcome, reason)
-    }
 }
 
 impl IntoOutcomes for Vec<Outcome> {
@@ -136,21 +129,11 @@ impl IntoOutcomes for Vec<Outcome> {
     }
 }
 
-impl<E: Display> IntoOutcomes for Result<Vec<Outcome>, E> {
+impl<E: Into<Box<dyn Error + Send + Sync>>> IntoOutcomes for Result<Vec<Outcome>, E> {
     fn into_outcomes(self) -> Outcomes {
         match self {
             Ok(outcomes) => Outcomes::Each(outcomes),
             Err(error) => Err::<(), E>(error).into_outcomes(),
-        }
-    }
-
-    fn into_outcomes_with_causes(self) -> Outcomes
-    where
-        Self: 'static,
-    {
-        match self {
-            Ok(outcomes) => Outcomes::Each(outcomes),
-            Err(error) => Err::<(), E>(error).into_outcomes_with_causes(),
         }
     }
 }

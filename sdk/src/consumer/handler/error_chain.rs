@@ -20,7 +20,7 @@ pub(crate) fn describe<E: Display + 'static>(error: &E) -> String {
     text
 }
 
-/// Handler errors only have to implement `Display`, so `source()` is reachable just for the types named here.
+/// The errors of some callbacks only have to implement `Display`, so `source()` is reachable just for the types named here.
 fn as_error(error: &dyn Any) -> Option<&(dyn Error + 'static)> {
     if let Some(boxed) = error.downcast_ref::<Box<dyn Error + Send + Sync>>() {
         Some(&**boxed)
@@ -60,9 +60,9 @@ mod tests {
 
     #[test]
     fn nested_and_batch_results_keep_the_chain() {
-        let boxed = || Box::<dyn Error>::from(error());
-        let nested = Ok::<_, String>(Err::<(), _>(boxed())).into_outcomes_with_causes();
-        let batch = Err::<Vec<Outcome>, _>(boxed()).into_outcomes_with_causes();
+        let boxed = || Box::<dyn Error + Send + Sync>::from(error());
+        let nested = Ok::<_, String>(Err::<(), _>(boxed())).into_outcomes();
+        let batch = Err::<Vec<Outcome>, _>(boxed()).into_outcomes();
         assert_eq!(nested.of(0), (Outcome::Retry, Some(CHAIN.to_owned())));
         assert_eq!(batch, nested);
     }

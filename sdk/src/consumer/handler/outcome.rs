@@ -1,8 +1,9 @@
 //! The result of a handler call.
 
-use std::{fmt::Display, time::Duration};
+use std::{error::Error, fmt::Display, time::Duration};
 
-use super::{error_chain, permanent::classify};
+use super::permanent::classify;
+use crate::message::Receipt;
 
 /// The result of handling a message.
 ///
@@ -40,18 +41,20 @@ impl Outcome {
     }
 }
 
-/// A return type for handlers: [`Outcome`], [`ZmsAnswer`](crate::consumer::ZmsAnswer), `()` for done, or a `Result` of
-/// one of these, whose error means [`Outcome::Retry`] unless it is a
-/// [`PermanentError`](crate::consumer::PermanentError).
+/// A return type for handlers: [`Outcome`], [`ZmsAnswer`](crate::consumer::ZmsAnswer), `()` or a [`Receipt`] for done,
+/// or a `Result` of one of these.
 ///
-/// Logs, [`Inspection`](crate::consumer::Inspection) and dead letters show the error with its causes, as in `decoding order: expected
-/// value`. That works for errors that print their causes with `{:#}`, such as `anyhow::Error`, and for the `source()` chain
-/// of `Box<dyn Error>` (also `Send`, or `Send + Sync`), `Arc<dyn Error + Send + Sync>` and `std::io::Error`. Any other type
-/// shows only its own message: return it boxed to include its sources.
+/// The error can be any type that converts into `Box<dyn Error + Send + Sync>`, such as a `thiserror` enum,
+/// `anyhow::Error` or a string. It means [`Outcome::Retry`], unless its `source()` chain has a
+/// [`PermanentError`](crate::consumer::PermanentError) or a [permanent](crate::SendError::is_permanent) error of a send.
+///
+/// Logs, [`Inspection`](crate::consumer::Inspection) and dead letters show the error with its causes, as in
+/// `decoding order: expected value`.
 #[diagnostic::on_unimplemented(
     message = "a handler cannot return `{Self}`",
     label = "expected `()`, an `Outcome`, or a `Result` of either",
-    note = "pass an async handler to `handle`, and any other to `handle_blocking`"
+    note = "pass an async handler to `handle`, and any other to `handle_blocking`",
+    note = "the error of a `Result` must convert into `Box<dyn Error + Send + Sync>`"
 )]
 pub trait IntoOutcome {
     /// Returns the outcome and, for a failure, its reason.
@@ -92,23 +95,18 @@ impl IntoOutcome for () {
     }
 }
 
-impl<O: IntoOutcome, E: Display> IntoOutcome for Result<O, E> {
+impl IntoOutcome for Receipt {
     #[inline]
     fn into_outcome(self) -> (Outcome, Option<String>) {
-        match self {
-            Ok(outcome) => outcome.into_outcome(),
-            Err(error) => classify(|| format!("{error:#}")),
-        }
+        (Outcome::Done, None)
     }
+}
 
-    fn into_outcome_with_causes(self) -> (Outcome, Option<String>)
-    where
-        Self: 'static,
-    {
-        match self {
-            Ok(outcome) => outcome.into_outcome_with_causes(),
-            Err(error) => classify(|| error_chain::describe(&error)),
-        }
+#[diagnostic::do_not_recommend]
+impl<O: IntoOutcome, E: Into<Box<dyn Error + Send + Sync>>> IntoOutcome for Result<O, E> {
+    #[inline]
+    fn into_outcome(self) -> (Outcome, Option<String>) {
+        self.map_or_else(classify, O::into_outcome)
     }
 }
 

@@ -1,15 +1,17 @@
 //! Errors that another attempt cannot fix.
 
-use std::{cell::Cell, error::Error, fmt};
+use std::{error::Error, fmt};
 
 use super::{error_chain, outcome::Outcome};
+use crate::util::permanence;
 
 /// An error that another attempt cannot fix. A handler that returns it skips the remaining attempts, and the
 /// [last step](crate::RetryPolicy::then) of the retry policy applies at once.
 ///
-/// It stays permanent inside an `anyhow` or `eyre` error with any context, in the `source()` chain of a boxed error, and
-/// inside any other error whose message includes it (`#[error(transparent)]` or `{0}` with `thiserror`). Converting it
-/// to a string makes it an ordinary error.
+/// It stays permanent anywhere in the `source()` chain of a handler's error: inside an `anyhow` or `eyre` error with
+/// any context, and with `#[from]`, `#[source]` or `#[error(transparent)]` of `thiserror`. The text does not matter,
+/// so an error that only quotes it is an ordinary one. The same holds for a [permanent](crate::SendError::is_permanent)
+/// error of a send.
 ///
 /// If it fails a whole batch, the SDK passes each message again in a batch of its own, without counting the
 /// failed call as an attempt. Return one outcome for each message to avoid those calls.
@@ -27,11 +29,6 @@ use super::{error_chain, outcome::Outcome};
 #[derive(Debug)]
 pub struct PermanentError(Box<dyn Error + Send + Sync>);
 
-thread_local! {
-    /// Set whenever this thread displays a `PermanentError`.
-    static DISPLAYED: Cell<bool> = const { Cell::new(false) };
-}
-
 impl PermanentError {
     /// Marks an error or a message as permanent. Its text and its sources stay the same.
     pub fn new(error: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
@@ -41,14 +38,14 @@ impl PermanentError {
 
 impl fmt::Display for PermanentError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        DISPLAYED.set(true);
-        // A handler's own error type offers no `source()`, but a transparent one passes the alternate flag on.
+        // `Outcome::dead_letter` gets the causes in this way.
         if f.alternate() { f.write_str(&error_chain::describe(&self.0)) } else { self.0.fmt(f) }
     }
 }
 
 impl Error for PermanentError {
     fn source(&self) -> Option<&(dyn Error + 'static)> {
+        permanence::report();
         self.0.source()
     }
 }
@@ -59,15 +56,12 @@ impl From<PermanentError> for Outcome {
     }
 }
 
-/// Returns the outcome and the reason for a handler's error, which `describe` formats with its causes.
-///
-/// A handler's error only has to implement `Display`, so a wrapper such as `anyhow::Error` cannot be searched by
-/// downcasting. Formatting does reach every cause, and a `PermanentError` records that it was reached.
-pub(super) fn classify(describe: impl FnOnce() -> String) -> (Outcome, Option<String>) {
-    DISPLAYED.set(false);
-    let reason = describe();
-    let outcome = if DISPLAYED.get() { Outcome::Permanent(reason.clone()) } else { Outcome::Retry };
-    (outcome, Some(reason))
+/// Returns the outcome and the reason for a handler's error.
+pub(super) fn classify(error: impl Into<Box<dyn Error + Send + Sync>>) -> (Outcome, Option<String>) {
+    let error = error.into();
+    let reason = error_chain::describe(&error);
+    let is_permanent = permanence::is_in_chain(&*error);
+    (if is_permanent { Outcome::Permanent(reason.clone()) } else { Outcome::Retry }, Some(reason))
 }
 
 #[cfg(test)]
@@ -85,14 +79,16 @@ mod tests {
         Transparent(PermanentError),
         #[error("billing")]
         Source(#[source] PermanentError),
+        #[error("{0}")]
+        Quoted(PermanentError),
     }
 
     fn error() -> PermanentError {
         PermanentError::new(anyhow::anyhow!("no digits").context("bad id"))
     }
 
-    fn outcome(error: impl fmt::Display + 'static) -> Outcome {
-        Err::<(), _>(error).into_outcome_with_causes().0
+    fn outcome(error: impl Into<Boxed>) -> Outcome {
+        Err::<(), _>(error).into_outcome().0
     }
 
     #[test]
@@ -102,18 +98,22 @@ mod tests {
         assert_eq!(Outcome::from(error()), plain);
         assert_eq!(outcome(Boxed::from(error())), plain);
         assert_eq!(outcome(io::Error::other(error())), plain);
+        assert_eq!(outcome(anyhow::Error::from(error())), plain);
         assert_eq!(outcome(Own::Transparent(error())), plain);
 
         let wrapped = Outcome::Permanent("billing: bad id: no digits".to_owned());
         let with_context = || anyhow::Error::from(error()).context("billing");
         assert_eq!(outcome(with_context()), wrapped);
         assert_eq!(outcome(Boxed::from(with_context())), wrapped);
+        assert_eq!(outcome(Own::Source(error())), wrapped);
         assert_eq!(outcome(Boxed::from(Own::Source(error()))), wrapped);
-        assert_eq!(Err::<Vec<Outcome>, _>(with_context()).into_outcomes_with_causes().of(0).0, wrapped);
+        assert_eq!(Err::<Vec<Outcome>, _>(with_context()).into_outcomes().of(0).0, wrapped);
     }
 
     #[test]
-    fn a_permanent_error_that_was_only_logged_does_not_affect_the_next_error() {
+    fn an_error_that_only_quotes_a_permanent_one_is_retried() {
+        assert!(error().source().is_some(), "this must not affect the next error");
         assert_eq!(outcome(error().to_string()), Outcome::Retry);
+        assert_eq!(outcome(Own::Quoted(error())), Outcome::Retry);
     }
 }

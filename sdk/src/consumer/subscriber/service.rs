@@ -1,6 +1,6 @@
 //! Starts a subscription with a `tower::Service`.
 
-use std::{fmt::Display, future::pending, sync::Arc};
+use std::{error::Error, future::pending, sync::Arc};
 
 use tower_service::Service;
 
@@ -39,7 +39,7 @@ impl Subscriber {
     where
         S: Service<Delivery> + Send + 'static,
         S::Response: IntoOutcome + 'static,
-        S::Error: Display + 'static,
+        S::Error: Into<Box<dyn Error + Send + Sync>> + 'static,
         S::Future: Send,
     {
         let binding = self.pending.resolve(&mut self.options).await?;

@@ -1,7 +1,7 @@
 //! Calls a `tower::Service` as the handler.
 
 use std::{
-    fmt::Display,
+    error::Error,
     future::{pending, poll_fn},
     panic::AssertUnwindSafe,
 };
@@ -23,6 +23,8 @@ use crate::{
     util::panic::panic_message,
 };
 
+type BoxError = Box<dyn Error + Send + Sync>;
+
 /// A service that all workers share. A worker locks it from `poll_ready` to `call`, but not while it awaits the response.
 /// The service is never cloned, so layers that keep their state in the value, such as a rate limit, apply to the whole
 /// subscription.
@@ -34,7 +36,7 @@ struct State<S> {
     failure: Option<oneshot::Sender<String>>,
 }
 
-impl<S: Service<Delivery, Error: Display + 'static>> SharedService<S> {
+impl<S: Service<Delivery, Error: Into<BoxError> + 'static>> SharedService<S> {
     /// Also returns a receiver for the reason why the service has failed.
     pub(crate) fn new(service: S) -> (Self, oneshot::Receiver<String>) {
         let (failure, failed) = oneshot::channel();
@@ -45,7 +47,9 @@ impl<S: Service<Delivery, Error: Display + 'static>> SharedService<S> {
     async fn ready(&self) -> MutexGuard<'_, State<S>> {
         let mut state = self.0.lock().await;
         if state.failure.is_some() {
-            let ready = poll_fn(|cx| state.service.poll_ready(cx).map_err(|error| describe(&error)));
+            let ready = poll_fn(|cx| {
+                state.service.poll_ready(cx).map_err(|error| describe::<BoxError>(&error.into()))
+            });
             let reason = match AssertUnwindSafe(ready).catch_unwind().await {
                 Ok(Ok(())) => return state,
                 Ok(Err(reason)) => reason,
@@ -61,7 +65,7 @@ impl<S: Service<Delivery, Error: Display + 'static>> SharedService<S> {
 
 impl<S> AsyncHandler for SharedService<S>
 where
-    S: Service<Delivery, Response: IntoOutcome + 'static, Error: Display + 'static, Future: Send>,
+    S: Service<Delivery, Response: IntoOutcome + 'static, Error: Into<BoxError> + 'static, Future: Send>,
     S: Send + 'static,
 {
     async fn handle(&self, run: &mut WorkerRun) {

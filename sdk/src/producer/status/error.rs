@@ -1,6 +1,6 @@
 //! The errors of a send.
 
-use std::{fmt, io, time::Duration};
+use std::{error::Error, fmt, io, time::Duration};
 
 use zms_core::{
     consumer::retry_topic,
@@ -11,34 +11,31 @@ use zms_core::{
     producer::pool::Cause as FullCause,
 };
 
-use crate::{engine::FailureKind, message::Message, routing::ResolveError};
+use crate::{
+    engine::{FailureKind, OversizedBatch},
+    message::Message,
+    routing::ResolveError,
+    util::permanence,
+};
 
 /// The error of a send that did not end with a [`Receipt`](crate::Receipt).
 ///
 /// [`outcome`](Self::outcome) tells whether the message may have arrived, [`is_retryable`](Self::is_retryable) tells
 /// whether the same send may succeed later, and [`into_message`](Self::into_message) returns a message that no client
 /// got.
-#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
     /// The topic could not be resolved to a cluster. Register it, or restore the registry.
-    #[error("{source}")]
     Unresolved {
         /// The topic.
         topic: String,
         /// The cause.
-        // With `r#`, it is not also the error's `source`, which a report of the whole chain would print again.
-        r#source: ResolveError,
+        source: ResolveError,
         /// The message, which was not sent.
         message: Returned,
     },
     /// The send buffer had no memory within `max_block`: messages are produced faster than the cluster acknowledges
     /// them.
-    #[error(
-        "topic {topic}: no room for {size} bytes in the send buffer{}: {cause} ({free} of {total} bytes free); slow \
-         down, or raise `buffer` or `max_block`",
-        Within(*.waited)
-    )]
     BufferFull {
         /// The topic.
         topic: TopicName,
@@ -60,7 +57,6 @@ pub enum SendError {
         message: Returned,
     },
     /// The message exceeds a size limit. Split it, or raise the limit.
-    #[error("topic {topic}: the message takes {size} bytes, more than the limit of {limit} ({limited_by})")]
     TooLarge {
         /// The topic.
         topic: TopicName,
@@ -77,7 +73,6 @@ pub enum SendError {
     },
     /// No client can be opened for the topic's cluster. Correct the cluster's or the topic's registry entry; the
     /// producer retries every few seconds.
-    #[error("topic {topic}: no client can be opened for cluster {cluster}: {reason}")]
     Unusable {
         /// The topic.
         topic: TopicName,
@@ -89,7 +84,6 @@ pub enum SendError {
         message: Returned,
     },
     /// The message was certainly not persisted, so it is safe to send again.
-    #[error("topic {topic} on cluster {cluster}{}: not sent: {reason}{}", At(*.partition), Remedy(.kind, .topic, .cluster, *.partition))]
     NotSent {
         /// The topic.
         topic: TopicName,
@@ -105,10 +99,6 @@ pub enum SendError {
         message: Returned,
     },
     /// The message may have been persisted: sending it again may duplicate it.
-    #[error(
-        "topic {topic} on cluster {cluster}{}: unknown whether it arrived: {reason}; sending it again may duplicate it",
-        At(*.partition)
-    )]
     Unknown {
         /// The topic.
         topic: TopicName,
@@ -122,9 +112,6 @@ pub enum SendError {
         reason: String,
     },
     /// The topic was held until the delivery timeout expired. The message itself is valid: send it again.
-    #[error(
-        "topic {topic} was held for {waited:?} ({reason}), past the delivery deadline; not sent, send it again"
-    )]
     Held {
         /// The topic.
         topic: TopicName,
@@ -138,23 +125,18 @@ pub enum SendError {
         message: Returned,
     },
     /// The payload's serializer failed. The same value will fail again.
-    #[error("topic {topic}: the payload was not written: {source}; not sent")]
     NotWritten {
         /// The topic.
         topic: TopicName,
         /// The topic's cluster, if known.
         cluster: Option<ClusterName>,
         /// The serializer's error.
-        r#source: io::Error,
+        source: io::Error,
         /// The message as it was given, without a payload.
         message: Returned,
     },
     /// A blocking send was called on a thread of an async runtime, or in a callback, where it could deadlock. Await
     /// [`send`](crate::Zms::send) in async code, and use [`try_send`](crate::Zms::try_send) in a callback.
-    #[error(
-        "topic {topic}: a blocking send was called on a thread of an async runtime, or in a callback, which it would \
-         stop; await `send` there, or call it on a thread of your own; not sent"
-    )]
     AsyncThread {
         /// The topic.
         topic: String,
@@ -162,7 +144,6 @@ pub enum SendError {
         message: Returned,
     },
     /// The handle was closed before the message was handed to a client.
-    #[error("topic {topic}: the handle is closed; not sent")]
     Closed {
         /// The topic.
         topic: TopicName,
@@ -173,7 +154,62 @@ pub enum SendError {
     },
 }
 
+impl fmt::Display for SendError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unresolved { source, .. } => write!(f, "{source}"),
+            Self::BufferFull { topic, size, cause, total, free, waited, .. } => write!(
+                f,
+                "topic {topic}: no room for {size} bytes in the send buffer{}: {cause} ({free} of {total} bytes \
+                 free); slow down, or raise `buffer` or `max_block`",
+                Within(*waited)
+            ),
+            Self::TooLarge { topic, size, limit, limited_by, .. } => write!(
+                f,
+                "topic {topic}: the message takes {size} bytes, more than the limit of {limit} ({limited_by})"
+            ),
+            Self::Unusable { topic, cluster, reason, .. } => {
+                write!(f, "topic {topic}: no client can be opened for cluster {cluster}: {reason}")
+            }
+            Self::NotSent { topic, cluster, partition, kind, reason, .. } => {
+                let remedy = Remedy(kind, topic, cluster, *partition);
+                write!(f, "topic {topic} on cluster {cluster}{}: not sent: {reason}{remedy}", At(*partition))
+            }
+            Self::Unknown { topic, cluster, partition, reason, .. } => write!(
+                f,
+                "topic {topic} on cluster {cluster}{}: unknown whether it arrived: {reason}; sending it again \
+                 may duplicate it",
+                At(*partition)
+            ),
+            Self::Held { topic, reason, waited, .. } => write!(
+                f,
+                "topic {topic} was held for {waited:?} ({reason}), past the delivery deadline; not sent, send \
+                 it again"
+            ),
+            Self::NotWritten { topic, source, .. } => {
+                write!(f, "topic {topic}: the payload was not written: {source}; not sent")
+            }
+            Self::AsyncThread { topic, .. } => write!(
+                f,
+                "topic {topic}: a blocking send was called on a thread of an async runtime, or in a callback, \
+                 which it would stop; await `send` there, or call it on a thread of your own; not sent"
+            ),
+            Self::Closed { topic, .. } => write!(f, "topic {topic}: the handle is closed; not sent"),
+        }
+    }
+}
+
 crate::util::error::debug_as_display!(SendError);
+
+impl Error for SendError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        if self.is_permanent() {
+            permanence::report();
+        }
+        // The text includes the cause, which a report of the whole chain would print again.
+        None
+    }
+}
 
 /// Whether a message may have arrived although its send failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -254,6 +290,23 @@ impl SendError {
             | Self::NotWritten { .. }
             | Self::AsyncThread { .. }
             | Self::Closed { .. } => false,
+        }
+    }
+
+    /// Returns whether the message itself is the cause, so that it would fail again: it is too large, cannot be
+    /// serialized, is invalid, or needs a feature that the cluster lacks. A handler that returns such an error is
+    /// treated as if it had returned a [`PermanentError`](crate::consumer::PermanentError).
+    ///
+    /// A failure that an operator can fix, such as a missing right or topic, is not permanent.
+    pub fn is_permanent(&self) -> bool {
+        match self {
+            Self::TooLarge { .. } | Self::NotWritten { .. } => true,
+            // A write fence calls every message too large, and a small one may have failed with its batch.
+            Self::NotSent { kind: FailureKind::TooLarge, message, .. } => {
+                message.0.as_ref().is_none_or(|message| message.size() >= OversizedBatch::MIN_SIZE)
+            }
+            Self::NotSent { kind, .. } => matches!(kind, FailureKind::Rejected | FailureKind::Unsupported),
+            _ => false,
         }
     }
 

@@ -306,7 +306,7 @@ impl SendResult {
             }
             // The timer has too many messages for that second.
             (response::SYSTEM_ERROR, _) if response.remark().contains("under flow control") => {
-                Self::Rejected(EngineError { kind: FailureKind::Rejected, ..error })
+                Self::Rejected(EngineError { kind: FailureKind::Other, ..error })
             }
             (_, kind) if kind == FailureKind::UnknownTopic || is_missing_queue(&response) => {
                 Self::StaleRoute(error)

@@ -185,7 +185,7 @@ fn closed() -> EngineError {
 }
 
 fn read_only(topic: &TopicName) -> EngineError {
-    failure(FailureKind::Rejected, format!("topic {topic} has no writable queue"))
+    failure(FailureKind::Other, format!("topic {topic} has no writable queue"))
 }
 
 fn not_writable(broker: &str) -> EngineError {

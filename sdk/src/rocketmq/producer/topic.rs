@@ -129,7 +129,7 @@ impl Topic {
         let queue = usize::try_from(partition).ok().and_then(|partition| self.by_partition.get(partition));
         match queue {
             Some(queue) if self.writable.contains(queue) => Ok(*queue),
-            Some(_) => Err(failure(FailureKind::Rejected, format!("partition {partition} is not writable"))),
+            Some(_) => Err(failure(FailureKind::Other, format!("partition {partition} is not writable"))),
             None => Err(failure(FailureKind::UnknownTopic, format!("partition {partition} does not exist"))),
         }
     }

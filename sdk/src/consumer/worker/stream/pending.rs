@@ -1,6 +1,6 @@
 //! The item of a delivery stream.
 
-use std::{fmt, ops::Deref, sync::Arc};
+use std::{error::Error, fmt, ops::Deref, sync::Arc};
 
 use super::{in_flight::InFlight, shared::StreamShared};
 use crate::consumer::handler::{
@@ -40,7 +40,7 @@ impl PendingDelivery {
 
     /// Fails this attempt. The stream yields the message again, until the retry policy's last step applies. A
     /// [`PermanentError`](crate::consumer::PermanentError) goes to that step at once.
-    pub fn fail(self, error: impl fmt::Display + 'static) {
+    pub fn fail(self, error: impl Into<Box<dyn Error + Send + Sync>> + 'static) {
         self.settle(Err::<(), _>(error));
     }
 
