@@ -43,12 +43,16 @@ func connect(ctx context.Context, sandbox *C.ZmsSandbox, options []Option) (*Cli
 		return nil, err
 	}
 	client := &Client{handle: (*C.ZmsClient)(connected.handle), shutdownTimeout: config.shutdownTimeout, tracer: config.tracer}
-	runtime.AddCleanup(client, func(handle *C.ZmsClient) { C.zms_client_free(handle) }, client.handle)
+	// A client that was not closed flushes first, which must not delay the program's other cleanups.
+	free := func(handle *C.ZmsClient) { go func() { C.zms_client_free(handle) }() }
+	runtime.AddCleanup(client, free, client.handle)
 	return client, nil
 }
 
 // Close stops the consumers, and waits until every send has its result and its callback has returned. It
 // returns [ErrShutdown] if messages or handlers were unfinished after the [ShutdownTimeout].
+//
+// Call it before main returns. Go runs no code at exit, so a send whose result is outstanding may be lost.
 func (c *Client) Close() error {
 	defer runtime.KeepAlive(c)
 	_, err := call(context.Background(), func(token C.uint64_t) *C.ZmsTask {

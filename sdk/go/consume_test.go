@@ -120,6 +120,25 @@ func TestEachKindOfFailureEndsAsADeadLetter(t *testing.T) {
 	}
 }
 
+func TestAHandlersSendIsPermanentOnlyIfItsMessageIsTheCause(t *testing.T) {
+	d := deploy(t, 1)
+	d.send(0, 3)
+	seen, _ := d.consume("billing", func(ctx context.Context, delivery *zms.Delivery) error {
+		switch number(delivery) {
+		case 0:
+			_, err := d.client.SendBatch(ctx, "orders", []zms.Message{{Value: make([]byte, 2<<20)}})
+			return fmt.Errorf("invoicing: %w", err)
+		case 1:
+			_, err := d.client.Send(ctx, "not a name", zms.Message{})
+			return err
+		}
+		return nil
+	}, zms.Attempts(2), soon, zms.ThenSkip())
+	if got := numbers(seen.atLeast(4)); !slices.Equal(got, []int{0, 1, 1, 2}) {
+		t.Error(got)
+	}
+}
+
 func TestARetryTopicLetsLaterMessagesPass(t *testing.T) {
 	d := deploy(t, 1)
 	d.addTopic("retry.billing", 18, "retry.billing")

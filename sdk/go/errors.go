@@ -30,16 +30,20 @@ var (
 	ErrShutdown = errors.New("zms: incomplete shutdown")
 )
 
+// errUnsendable accompanies ErrNotSent if the message is the cause. As a handler's error, it is permanent.
+var errUnsendable = errors.New("zms: unsendable message")
+
 // classes lists the errors that each FailureKind of sdk/bindings matches.
 var classes = map[uint8][]error{
-	2: {ErrConfig},
-	3: {ErrRegistry},
-	4: {ErrNotSent},
-	5: {ErrNotSent, ErrBufferFull},
-	6: {ErrNotSent, ErrClosed},
-	7: {ErrOutcomeUnknown},
-	8: {ErrSubscription},
-	9: {ErrShutdown},
+	2:  {ErrConfig},
+	3:  {ErrRegistry},
+	4:  {ErrNotSent},
+	5:  {ErrNotSent, ErrBufferFull},
+	6:  {ErrNotSent, ErrClosed},
+	7:  {ErrOutcomeUnknown},
+	8:  {ErrSubscription},
+	9:  {ErrShutdown},
+	11: {ErrNotSent, errUnsendable},
 }
 
 // failure has the SDK's message, and matches each of its classes.
@@ -87,6 +91,9 @@ func newVerdict(err error, ending ending, delay time.Duration) error {
 
 // Permanent marks a handler's error as one that no retry can fix. The last step of the retry policy then
 // applies at once. Permanent(nil) is nil.
+//
+// The mark counts anywhere in the tree that [errors.As] searches. The error of a send needs none if its
+// message is the cause, as when it is too large.
 func Permanent(err error) error { return newVerdict(err, endingPermanent, 0) }
 
 // DeadLetter makes a handler's error send the message to the group's dead-letter topic at once.

@@ -12,7 +12,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"runtime/debug"
+	"sync"
 	"time"
 )
 
@@ -61,7 +63,7 @@ func (w *worker) run(last outcome) {
 	defer func() {
 		if !hasEnded {
 			reason := fmt.Sprintf("the handler panicked: %v", recover())
-			logger().Error("zms: "+reason, "stack", string(debug.Stack()))
+			logNewStack()
 			go w.run(outcome{ending: C.ZmsEnding_Retry, reason: reason})
 		}
 	}()
@@ -129,5 +131,20 @@ func outcomeOf(err error) outcome {
 	if errors.As(err, &chosen) {
 		return outcome{chosen.ending, err.Error(), chosen.delay}
 	}
+	if errors.Is(err, errUnsendable) {
+		return outcome{ending: endingPermanent, reason: err.Error()}
+	}
 	return outcome{ending: C.ZmsEnding_Retry, reason: err.Error()}
+}
+
+// panicPlaces has the call stacks from which handlers have panicked. The program's size bounds their number.
+var panicPlaces sync.Map
+
+// logNewStack logs the stack of a panic once for each place. The SDK logs the value, which may quote a message.
+func logNewStack() {
+	var place [8]uintptr
+	runtime.Callers(0, place[:])
+	if _, isKnown := panicPlaces.LoadOrStore(place, true); !isKnown {
+		logger().Error("zms: a handler has panicked here for the first time", "stack", string(debug.Stack()))
+	}
 }

@@ -33,6 +33,8 @@ pub enum FailureKind {
     Shutdown = 9,
     /// The process is a fork of one that has connected.
     Forked = 10,
+    /// The message was not stored, and is itself the cause. As a handler's error, this is permanent.
+    Unsendable = 11,
 }
 
 /// A failed operation.
@@ -59,7 +61,10 @@ impl Failure {
             FailureKind::Subscription => "subscription",
             FailureKind::Shutdown => "shutdown",
             FailureKind::Forked => "forked",
-            FailureKind::Other | FailureKind::NotSent | FailureKind::OutcomeUnknown => "other",
+            FailureKind::Other
+            | FailureKind::NotSent
+            | FailureKind::Unsendable
+            | FailureKind::OutcomeUnknown => "other",
         };
         Self { kind, cause, is_retryable: false, message: message.into() }
     }
@@ -81,6 +86,7 @@ impl From<SendError> for Failure {
             (SendError::Closed { .. } | SendError::Unresolved { source: ResolveError::Closed, .. }, _) => {
                 FailureKind::Closed
             }
+            _ if error.is_permanent() => FailureKind::Unsendable,
             (_, SendOutcome::NotSent) => FailureKind::NotSent,
         };
         Self::new(kind, error.to_string()).retryable_if(error.is_retryable()).caused_by(cause_of_send(&error))

@@ -14,6 +14,7 @@ use tracing::{
     span,
     subscriber::Interest,
 };
+use zms_core::text::escaped;
 
 use crate::events::Events;
 
@@ -108,9 +109,11 @@ impl Visit for LogRecord {
     }
 
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        // Python's formatters escape nothing.
+        let text = escaped(&format!("{value:?}"));
         match field.name() {
-            "message" => self.message = format!("{value:?}"),
-            name => self.fields.push((name, format!("{value:?}"))),
+            "message" => self.message = text,
+            name => self.fields.push((name, text)),
         }
     }
 }

@@ -69,10 +69,13 @@ impl Slot {
 
 impl Drop for Slot {
     fn drop(&mut self) {
-        use FailureKind::{BufferFull, Closed, NotSent, OutcomeUnknown};
+        use FailureKind::{BufferFull, Closed, NotSent, OutcomeUnknown, Unsendable};
         let state = mem::take(self.state.get_mut());
-        if let Some(Err(Failure { kind: NotSent | BufferFull | Closed | OutcomeUnknown, message, .. })) =
-            state.result
+        if let Some(Err(Failure {
+            kind: NotSent | Unsendable | BufferFull | Closed | OutcomeUnknown,
+            message,
+            ..
+        })) = state.result
             && !state.was_read
         {
             tracing::error!(error = message, "a send has failed, and nothing has read its result");

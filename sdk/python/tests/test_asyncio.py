@@ -144,3 +144,19 @@ def test_a_client_refuses_another_loop(sandbox):
     client = asyncio.run(connect())
     with pytest.raises(RuntimeError, match="another event loop"):
         asyncio.run(client.send("orders", b""))
+
+
+@pytest.mark.parametrize("wrap", [lambda it: it, lambda it: [it], asyncio.gather, asyncio.create_task])
+@in_loop
+async def test_a_send_that_is_returned_without_await_decides_the_outcome(sandbox, wrap):
+    seen = []
+    async with sandbox.connect_async() as client:
+
+        async def forward(delivery):
+            seen.append(delivery.offset)
+            return wrap(client.send("not a name", delivery))
+
+        await client.send_batch("orders", numbered(range(2)))
+        await client.subscribe("billing", forward, attempts=2, exhausted="skip", **SOON)
+        await eventually_async(lambda: 1 in seen)
+    assert seen[:3] == [0, 0, 1]

@@ -64,7 +64,62 @@ def test_each_kind_of_failure_ends_as_a_dead_letter(sandbox, client, caplog):
     eventually(lambda: len(letters) == 5 and len(seen) == 9)
     assert numbers(seen) == [0, 0, 1, 1, 2, 2, 3, 4, 5]
     assert letters[1].header("__zms.dlq.error") == b"SystemExit: 3"
-    assert "group billing: attempt 2 at <Delivery a/orders/0@1> has failed" in caplog.text
+    eventually(lambda: "handler failed; retrying group=billing cluster=a topic=orders" in caplog.text)
+
+
+def test_an_outage_gives_one_traceback_and_one_short_line(client, caplog):
+    client.send_batch("orders", numbered(range(7)))
+    calls = []
+
+    def handle(delivery):
+        calls.append(delivery)
+        raise ConnectionError("down\x1b\r\n" + "x" * 200_000)
+
+    client.subscribe("billing", handle, ordering="key", attempts=10**9, **SOON)
+    eventually(lambda: len(calls) > 100 and "handler failed" in caplog.text)
+    [line] = [it.message for it in caplog.records if "ConnectionError: down" in it.message]
+    assert line.isprintable() and len(line) < 2000
+    assert sum("in handle" in it.message for it in caplog.records) == 1
+
+
+def test_an_error_is_permanent_by_its_causes_and_not_by_its_context(client):
+    client.send_batch("orders", numbered(range(4)))
+    seen = []
+
+    def handle(delivery):
+        seen.append(delivery.offset)
+        try:
+            raise zms.PermanentError
+        except zms.PermanentError as error:
+            if delivery.offset == 0:
+                raise ValueError from error
+            if delivery.offset == 1:
+                raise ExceptionGroup("tasks", [OSError(), error]) from None
+            if delivery.offset == 2:
+                raise OSError  # noqa: B904
+
+    client.subscribe("billing", handle, attempts=2, exhausted="skip", **SOON)
+    eventually(lambda: 3 in seen)
+    assert seen == [0, 1, 2, 2, 3]
+
+
+@pytest.mark.parametrize("returns", ["send", "sends", "batch"])
+def test_a_returned_send_decides_the_outcome(sandbox, client, returns):
+    sandbox.add_topic("invoices", 1, "b")
+    client.send_batch("orders", numbered(range(4)))
+    sends = [("invoices", bytes(2 << 20)), ("not a name", b""), ("invoices", b""), ("invoices", b"")]
+    seen = []
+
+    def forward(delivery):
+        seen.append(delivery.offset)
+        topic, value = sends[delivery.offset]
+        if returns == "batch":
+            return client.send_batch(topic, [value])
+        return client.send(topic, value) if returns == "send" else [client.send(topic, value)]
+
+    client.subscribe("billing", forward, attempts=2, exhausted="skip", **SOON)
+    eventually(lambda: 3 in seen)
+    assert seen == [0, 1, 1, 2, 3]
 
 
 def test_invalid_json_is_not_retried(client, caplog):

@@ -3,6 +3,7 @@
 import json
 import logging
 import traceback
+from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
@@ -68,6 +69,10 @@ class PermanentError(Exception):
     """Raise it in a handler if no retry can help. The retry policy's last step then applies at once."""
 
 
+class UnsendableError(NotSentError, PermanentError):
+    """The message was not stored, and would fail again."""
+
+
 class DeadLetter(Exception):
     """Raise it in a handler to send the message to the group's dead-letter topic at once."""
 
@@ -91,6 +96,7 @@ _CLASSES: dict[int, type[ZmsError]] = {
     8: SubscriptionError,
     9: ShutdownError,
     10: ForkError,
+    11: UnsendableError,
 }
 
 
@@ -108,34 +114,66 @@ def decode_json(value: bytes) -> Any:
 
 
 def reason_of(error: BaseException) -> str:
+    """Returns the text of an exception and its causes."""
     # `traceback` copes with an exception whose `__str__` fails.
-    text = "".join(traceback.format_exception_only(error)).strip()
-    return text.encode(errors="backslashreplace").decode()
+    texts = ["".join(traceback.format_exception_only(it)).strip() for it in _chain(error)]
+    # Many errors already quote their cause.
+    causes = [text for text in texts[1:] if text.split(": ", 1)[-1] not in texts[0]]
+    return ": ".join([texts[0], *causes]).encode(errors="backslashreplace").decode()
+
+
+def _chain(error: BaseException) -> Iterator[BaseException]:
+    """Yields an exception, its causes and the members of its groups, from the outside in.
+
+    `__context__` is no cause: an outage while a handler deals with a bad message deserves a retry.
+    """
+    waiting, seen = [error], set()
+    while waiting:
+        if id(current := waiting.pop()) in seen:
+            continue
+        seen.add(id(current))
+        yield current
+        if current.__cause__ is not None:
+            waiting.append(current.__cause__)
+        if isinstance(current, BaseExceptionGroup):
+            waiting += reversed(current.exceptions)
+
+
+def _verdict(error: BaseException) -> BaseException | None:
+    """Returns the outermost exception in the chain that replaces the usual retry."""
+    return next((it for it in _chain(error) if isinstance(it, PermanentError | DeadLetter | RetryAfter)), None)
 
 
 def ending_of(error: BaseException) -> str:
     """Returns what a handler asks for with this exception."""
-    if isinstance(error, PermanentError):
+    verdict = _verdict(error)
+    if isinstance(verdict, PermanentError):
         return "permanent"
-    return "dead_letter" if isinstance(error, DeadLetter) else "retry"
+    return "dead_letter" if isinstance(verdict, DeadLetter) else "retry"
 
 
-def to_native(error: BaseException, work: Any) -> tuple[str, str, float]:
-    """Returns the kind, reason and delay of a failed attempt at `work`, which is a delivery or a batch."""
-    reason = reason_of(error)
-    if isinstance(error, RetryAfter):
-        return "retry_after", reason, error.seconds
-    if (ending := ending_of(error)) != "retry":
-        return ending, reason, 0.0
-    first = work[0] if isinstance(work, list) else work
-    names = "group", "cluster", "topic", "partition", "offset", "attempt"
-    extra = {"zms": {name: str(getattr(first, name)) for name in names}}
-    logger.warning(
-        "group %s: attempt %d at %r has failed",
-        first.group,
-        first.attempt,
-        first,
-        exc_info=error,
-        extra=extra,
-    )
-    return "retry", reason, 0.0
+def to_native(error: BaseException) -> tuple[str, str, float]:
+    """Returns the kind, reason and delay of a failed attempt, which the SDK then logs."""
+    verdict = _verdict(error)
+    if isinstance(verdict, RetryAfter):
+        return "retry_after", reason_of(error), verdict.seconds
+    if verdict is None:
+        _log_new_traceback(error)
+    return ending_of(error), reason_of(error), 0.0
+
+
+# The bound is for generated code, which can have any number of lines.
+_MAX_PLACES = 1000
+_logged_places: set[tuple[type, str, int]] = set()
+
+
+def _log_new_traceback(error: BaseException) -> None:
+    """Logs a traceback once for each type and line, without the exception's text, which may quote a message."""
+    frames = list(traceback.walk_tb(error.__traceback__))
+    if not frames or len(_logged_places) >= _MAX_PLACES:
+        return
+    frame, line = frames[-1]
+    if (place := (type(error), frame.f_code.co_filename, line)) not in _logged_places:
+        _logged_places.add(place)
+        stack = "".join(traceback.format_tb(error.__traceback__)).rstrip()
+        logger.warning("a handler has raised %s here for the first time:\n%s", type(error).__name__, stack)

@@ -1,13 +1,16 @@
 """Makes sure that an application's function either runs to its end or is refused."""
 
+import asyncio
 import inspect
 from annotationlib import Format
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextvars import copy_context
 from functools import partial
 from types import AsyncGeneratorType, CodeType, CoroutineType, FunctionType, GeneratorType
 from typing import Any
 
+from zms import _native
+from zms._errors import SendError
 from zms._options import Callback
 
 _GENERATOR = inspect.CO_GENERATOR | inspect.CO_ASYNC_GENERATOR
@@ -73,16 +76,40 @@ def check_result(result: object) -> None:
 
 
 def call(function: Callable[[Any], object], argument: object) -> None:
+    """Calls a handler. If it returns sends, this waits for them, and raises the first error."""
     if (result := function(argument)) is not None:
-        check_result(result)
+        for item in _items(result):
+            if isinstance(item, _native.Pending):
+                item.result()
+            else:
+                _check_item(item)
 
 
 async def call_async(function: Callable[[Any], object], argument: object) -> None:
+    """Like `call`, and also awaits whatever the handler returns."""
     # The first test is much cheaper, and nearly always true.
-    if type(result := function(argument)) is CoroutineType or inspect.isawaitable(result):
+    if type(result := function(argument)) is CoroutineType:
         result = await result
-    while type(result) is CoroutineType:
-        result = await result
-    # A task or a future runs by itself.
-    if result is not None and not inspect.isawaitable(result):
-        check_result(result)
+    if result is not None:
+        await _settle(result)
+
+
+async def _settle(result: object) -> None:
+    for item in _items(result):
+        if inspect.isawaitable(item):
+            await _settle(await item)
+        elif isinstance(item, _native.Pending):
+            await asyncio.to_thread(item.result)
+        else:
+            _check_item(item)
+
+
+def _items(result: object) -> Sequence[object]:
+    return result if isinstance(result, list | tuple) else [result]
+
+
+def _check_item(item: object) -> None:
+    # `send_batch` returns its errors.
+    if isinstance(item, SendError):
+        raise item
+    check_result(item)

@@ -100,13 +100,13 @@ class Tasks:
                 if release.has_cancelled:
                     failure = "retry", "the call was cancelled", 0.0
                 elif limit is not None and limit.has_expired:
-                    failure = to_native(TimeoutError().with_traceback(error.__traceback__), work)
+                    failure = to_native(TimeoutError().with_traceback(error.__traceback__))
                 elif task.cancelling():
                     raise
                 else:
-                    failure = to_native(error, work)
+                    failure = to_native(error)
             except BaseException as error:
-                failure = to_native(error, work)
+                failure = to_native(error)
             finally:
                 release.reset()
                 if limit is not None:

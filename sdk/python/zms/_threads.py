@@ -57,7 +57,7 @@ class Threads:
             except NotRun:
                 raise
             except BaseException as error:
-                failure = to_native(error, work)
+                failure = to_native(error)
             # A delivery keeps its neighbours in memory while the worker waits.
             del work
 
