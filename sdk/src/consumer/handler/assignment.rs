@@ -115,7 +115,7 @@ impl AssignmentCallback {
         F: Future<Output = O> + Send + 'static,
         O: IntoOutcome + 'static,
     {
-        let to_result = |output: O| match output.into_outcome_with_causes() {
+        let to_result = |output: O| match output.into_outcome() {
             (Outcome::Done, _) => Ok(HashMap::new()),
             (outcome, reason) => Err(reason.unwrap_or_else(|| format!("it returned {outcome:?}"))),
         };

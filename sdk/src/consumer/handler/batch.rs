@@ -67,15 +67,6 @@ impl<'a> IntoIterator for &'a Batch {
 pub trait IntoOutcomes {
     /// Converts the value into outcomes.
     fn into_outcomes(self) -> Outcomes;
-
-    /// Like `into_outcomes`, but also follows `source()`, which takes a downcast and therefore `'static`.
-    #[doc(hidden)]
-    fn into_outcomes_with_causes(self) -> Outcomes
-    where
-        Self: Sized + 'static,
-    {
-        self.into_outcomes()
-    }
 }
 
 /// The outcomes of a batch.

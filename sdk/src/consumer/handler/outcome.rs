@@ -59,15 +59,6 @@ impl Outcome {
 pub trait IntoOutcome {
     /// Returns the outcome and, for a failure, its reason.
     fn into_outcome(self) -> (Outcome, Option<String>);
-
-    /// Like `into_outcome`, but also follows `source()`, which takes a downcast and therefore `'static`.
-    #[doc(hidden)]
-    fn into_outcome_with_causes(self) -> (Outcome, Option<String>)
-    where
-        Self: Sized + 'static,
-    {
-        self.into_outcome()
-    }
 }
 
 /// Any future. As a bound, it gives a handler that is not async a clearer error than [`Future`] does.

@@ -86,9 +86,7 @@ where
         while let Some(delivery) = run.next() {
             let trace = ProcessSpan::begin(from_ref(&delivery), traced);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                run.call_blocking(|| {
-                    trace.call(|| unless_done((self.0)(delivery).into_outcome_with_causes()))
-                })
+                run.call_blocking(|| trace.call(|| unless_done((self.0)(delivery).into_outcome())))
             }));
             end_call(run, trace, ended);
         }
@@ -104,7 +102,7 @@ where
         if let Some(batch) = run.batch() {
             let trace = ProcessSpan::begin(batch.as_slice(), traced);
             let ended = catch_unwind(AssertUnwindSafe(|| {
-                run.call_blocking(|| trace.call(|| (self.0)(batch).into_outcomes_with_causes()))
+                run.call_blocking(|| trace.call(|| (self.0)(batch).into_outcomes()))
             }));
             trace.end(|| failure(&ended, Outcomes::worst));
             run.end_batch(ended);
@@ -139,7 +137,7 @@ pub(super) async fn call_async<F>(
     let call = async {
         let call = pin!(handler(delivery));
         match until_interrupted(call, processor, message).await {
-            Ok(outcome) => unless_done(outcome.into_outcome_with_causes()),
+            Ok(outcome) => unless_done(outcome.into_outcome()),
             Err(interruption) => Some(interruption),
         }
     };
@@ -185,7 +183,7 @@ where
             let call = async {
                 let call = pin!((self.0)(batch));
                 match until_interrupted(call, processor, message).await {
-                    Ok(outcomes) => outcomes.into_outcomes_with_causes(),
+                    Ok(outcomes) => outcomes.into_outcomes(),
                     Err(interruption) => Outcomes::Same(interruption.0, interruption.1),
                 }
             };

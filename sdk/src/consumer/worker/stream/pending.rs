@@ -49,7 +49,7 @@ impl PendingDelivery {
     /// Like [`ack`](Self::ack) and [`fail`](Self::fail), it does not block, and has no effect once the subscription's
     /// [`timeout`](crate::Subscriber::timeout) has failed the attempt.
     pub fn settle(mut self, outcome: impl IntoOutcome + 'static) {
-        let result = outcome.into_outcome_with_causes();
+        let result = outcome.into_outcome();
         if let Some(message) = self.id.take().and_then(|id| self.shared.remove(id)) {
             message.settle(result);
         }
