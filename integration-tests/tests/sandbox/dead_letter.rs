@@ -8,7 +8,7 @@ use zms_integration_tests::{
     wait::{TIMEOUT, eventually, eventually_some},
 };
 use zms_sdk::{
-    ClusterName, Delivery, Message, RetryPolicy, SubscribeError, Subscription, Zms,
+    ClusterName, Delivery, Message, RetryPolicy, SubscribeError, Subscription, Zms, ZmsBuilder,
     consumer::Exhausted,
     status::{Cause, Counts, Health},
     testing::{Api, BrokerError, Sandbox},
@@ -246,5 +246,39 @@ async fn a_handlers_send_is_permanent_only_if_its_message_is_the_cause() {
         assert!(counts(&billing).failures > failures, "{error:?}");
         assert_eq!(counts(&billing).dead_lettered, 1, "{error:?}");
     }
+    zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_subscription_that_could_not_send_its_failures_says_so_before_any() {
+    let sandbox = orders_and_billing(1).await;
+    sandbox.topic("dlq.billing", 1, "b").await.unwrap();
+    sandbox.topic("retry.billing", 18, "b").await.unwrap();
+    sandbox.group("retry.billing", "retry.billing").await.unwrap();
+    let cluster = sandbox.cluster("b").unwrap();
+    cluster.all_brokers_down().unwrap();
+    let zms = connect(&sandbox).await;
+    let billing = subscribe(&zms, QUICK.via_retry_topic()).await;
+    let says = |what| format!("{:?}", billing.health()).contains(what);
+    let both =
+        || says("cannot send dead letters to dlq.billing") && says("cannot send retries to retry.billing");
+    eventually("the health names both topics", both).await;
+    cluster.all_brokers_up().unwrap();
+    eventually("it recovers", || !says("cannot send")).await;
+    zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standalone_reader_ignores_the_configured_last_step() {
+    let sandbox = orders_and_billing(1).await;
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "[consumer]\nattempts = 1\nexhausted = \"dead-letter\"\nretry_topic = true")
+        .unwrap();
+    let builder = ZmsBuilder::from_config(&file).unwrap().registry(sandbox.registry().connect().shared());
+    let zms = builder.connect().await.unwrap();
+    zms.send("orders", poison("bad")).await.unwrap();
+    let table = zms.standalone("orders").handle(fail_if_poisoned).await.unwrap();
+    eventually("the message blocks", || counts(&table).blocked == 1).await;
+    assert_eq!(trouble(&table).unwrap(), "cannot be digested");
     zms.close(TIMEOUT).await.unwrap();
 }

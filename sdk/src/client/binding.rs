@@ -160,7 +160,12 @@ impl Zms {
     fn binding(&self, group: GroupName, guard: Arc<SubscriptionGuard>, lease: GroupLease) -> GroupBinding {
         let router = Arc::downgrade(&self.inner.router);
         let failure_routes = Arc::downgrade(&self.inner.failure_routes);
+        let producers = Arc::downgrade(&self.inner.producers);
         let registry = RegistryProbe {
+            check_send: Arc::new(move |topic| {
+                let alive = producers.upgrade();
+                Box::pin(async move { alive?.check_send(&topic).await.err() })
+            }),
             keep_route: Arc::new(move |topic| {
                 let alive = failure_routes.upgrade();
                 Box::pin(async move { alive?.keep(topic).await })

@@ -120,11 +120,17 @@ impl Zms {
     ///
     /// The topic name serves as the group name, as in [`Delivery::group`](crate::Delivery::group). ACLs apply to that name,
     /// or to the one passed to `positions_as`.
+    ///
+    /// The settings `exhausted`, `dead_letter_topic` and `retry_topic` do not apply to it. A message that keeps failing
+    /// blocks, unless [`Subscriber::retry`] says otherwise.
     pub fn standalone(&self, topic: &str) -> Subscriber {
         let (zms, topic) = (self.clone(), topic.to_owned());
         let client_id = self.inner.instance.clone();
         let pending = PendingBinding::new(async move |request| zms.bind_standalone(&topic, request).await);
-        Subscriber::configured(pending, &self.inner.consumers, None).client_id(client_id).standalone()
+        let reader = Subscriber::configured(pending, &self.inner.consumers, None);
+        // Those settings are meant for the service's groups. A table that passed over a row would stay wrong.
+        let policy = reader.options.retry.without_last_step();
+        reader.retry(policy).client_id(client_id).standalone()
     }
 
     /// Changes the size of the send buffer, initially

@@ -29,7 +29,7 @@ use super::{
     topics::{Resolver, TopicRef, TopicTable, detect_recreation, maintain, report_reachability},
 };
 use crate::{
-    engine::Engine,
+    engine::{Engine, EngineError, trial::unusable},
     registry::port::BoxFuture,
     routing::{MigrationWriter, Router, sink::TopicSink},
 };
@@ -38,6 +38,8 @@ use crate::{
 const CLOSE_OVERRUN: Duration = Duration::from_millis(2_500);
 /// The most time that a close leaves to the clients' own flush.
 const LAST_FLUSH: Duration = Duration::from_millis(500);
+/// The timeout of each request that checks a topic. The first includes connecting with TLS and SASL.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 const CLOSE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 const BLOCKING_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
@@ -148,6 +150,22 @@ impl Producers {
             _ => None,
         };
         self.topics.pipelines().iter().filter_map(unusable).collect()
+    }
+
+    /// Checks that the client of a resolved topic reaches it and may write to it, without sending a record.
+    pub(crate) async fn check_send(&self, topic: &TopicName) -> Result<(), EngineError> {
+        let pipeline = self.topics.get(topic.as_str());
+        if let Some(HoldReason::Unusable { reason, .. }) = pipeline.as_ref().map(|it| it.hold_reason()) {
+            return Err(unusable(reason));
+        }
+        let binding = pipeline.and_then(|it| it.binding()).ok_or_else(|| unusable("it has no client yet"))?;
+        let runtime = &self.shared.runtime;
+        binding.lease.fetch_metadata(topic, CHECK_TIMEOUT, runtime).await?;
+        let (client, topic) = (Arc::clone(binding.lease.client()), topic.clone());
+        runtime
+            .spawn_blocking(move || client.check_write_access(&topic, CHECK_TIMEOUT))
+            .await
+            .map_err(unusable)?
     }
 
     /// Returns the topics whose cluster does not answer, with that cluster and the length of the silence.

@@ -25,6 +25,7 @@ use crate::{
         },
         worker::{pool_sizer::PoolSizer, retry_store::RetryStore},
     },
+    engine::EngineError,
     routing::LinkWatch,
 };
 
@@ -67,6 +68,8 @@ pub(crate) struct PollStatus {
     pub(crate) unused_settings: Option<String>,
     /// Why the dead-letter topic cannot be used.
     pub(crate) dead_letter_topic: Option<String>,
+    /// Why retries cannot be sent to the retry topic.
+    pub(crate) retry_topic: Option<String>,
     /// The topics in the group's entry that the subscription does not use.
     pub(crate) unused_links: Vec<Cause>,
     pub(crate) migration: MigrationStatus,
@@ -97,6 +100,8 @@ pub(crate) struct RegistryProbe {
     /// Makes the handle's producers follow a topic's route from now on, which also puts it into the snapshot.
     /// Returns whether the topic is registered, or `None` if the registry does not answer.
     pub(crate) keep_route: Arc<dyn Fn(TopicName) -> BoxFuture<'static, Option<bool>> + Send + Sync>,
+    /// Returns why the handle could not send to a topic whose route it keeps.
+    pub(crate) check_send: Arc<dyn Fn(TopicName) -> BoxFuture<'static, Option<EngineError>> + Send + Sync>,
     pub(crate) links: LinkWatch,
 }
 
@@ -126,6 +131,7 @@ impl SubscriptionContext {
                 failure: None,
                 unused_settings: None,
                 dead_letter_topic: None,
+                retry_topic: None,
                 unused_links: Vec::new(),
                 migration: MigrationStatus::default(),
                 has_run: false,

@@ -4,16 +4,22 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use tracing::warn;
-use zms_core::metadata::name::{GroupName, TopicName, shell_quoted};
+use zms_core::{
+    backoff::Backoff,
+    metadata::name::{GroupName, TopicName, shell_quoted},
+};
 
-use super::context::{RegistryProbe, SubscriptionContext};
+use super::context::{PollStatus, RegistryProbe, SubscriptionContext};
 use crate::{
     consumer::{options::Options, status::health::Cause},
+    engine::FailureKind,
     routing::{LinkWatch, LinkedTopics},
 };
 
 /// How often the registry is read until a topic is there.
 const INTERVAL: Duration = Duration::from_secs(2);
+/// The pause between the checks of a topic to which the handle cannot send.
+const RECHECK: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 /// How long a subscription's start waits for the routes.
 const START_LIMIT: Duration = Duration::from_secs(5);
 
@@ -31,6 +37,8 @@ pub(crate) struct FailureTopics {
     /// The application has not chosen where dead letters go.
     follows_entry: bool,
     has_assignment_callback: bool,
+    /// The subscription has client properties, which its author may expect to cover these sends.
+    has_properties: bool,
 }
 
 impl FailureTopics {
@@ -52,6 +60,7 @@ impl FailureTopics {
             has_linked_dead_letters: linked_dead_letters.is_some(),
             follows_entry,
             has_assignment_callback: options.has_callback(),
+            has_properties: !options.properties.is_empty(),
         }
     }
 
@@ -70,8 +79,8 @@ impl FailureTopics {
         }
     }
 
-    /// Resolves the routes that [`resolve`](Self::resolve) has not, and reports problems in the health until
-    /// the subscription stops.
+    /// Resolves the routes that [`resolve`](Self::resolve) has not, checks that the handle can send
+    /// there, and reports problems in the health until the subscription stops.
     pub(crate) fn watch(self, context: &Arc<SubscriptionContext>, is_member: bool) {
         let Some(registry) = context.registry.clone() else { return };
         let context = Arc::clone(context);
@@ -81,6 +90,7 @@ impl FailureTopics {
                 while (registry.keep_route)(topic.clone()).await != Some(true) {
                     tokio::time::sleep(INTERVAL).await;
                 }
+                self.await_access(topic, "retries", &context, |view| &mut view.retry_topic).await;
             };
             let dead_letters = self.await_dead_letter_topic(&context, &registry);
             let links = self.report_unused_links(&context, registry.links.clone(), is_member);
@@ -102,6 +112,35 @@ impl FailureTopics {
             tokio::time::sleep(INTERVAL).await;
         }
         context.view().dead_letter_topic = None;
+        self.await_access(topic, "dead letters", context, |view| &mut view.dead_letter_topic).await;
+    }
+
+    /// Keeps the reason in `problem` until the handle can send `what` to `topic`.
+    async fn await_access(
+        &self,
+        topic: &TopicName,
+        what: &str,
+        context: &SubscriptionContext,
+        problem: fn(&mut PollStatus) -> &mut Option<String>,
+    ) {
+        let Some(registry) = &context.registry else { return };
+        for failures in 1.. {
+            let Some(error) = (registry.check_send)(topic.clone()).await else { break };
+            // A listener that expects TLS or SASL just closes the connection.
+            let may_lack_credentials = matches!(error.kind, FailureKind::Denied | FailureKind::Unreachable);
+            let advice = if self.has_properties && may_lack_credentials {
+                "; the producer sends them without the subscription's properties, so give it any credentials in \
+                 [producer.properties]"
+            } else {
+                ""
+            };
+            let reason = format!("cannot send {what} to {topic}: {error}{advice}");
+            if problem(&mut context.view()).replace(reason.clone()).is_none() {
+                warn!(group = %context.group, "{reason}");
+            }
+            tokio::time::sleep(RECHECK.delay(failures, fastrand::u64(..))).await;
+        }
+        *problem(&mut context.view()) = None;
     }
 
     async fn report_unused_links(

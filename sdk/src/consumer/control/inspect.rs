@@ -86,12 +86,14 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     let stalled = seen.0.elapsed() >= STALL_TIMEOUT;
     let settings = context.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
     let dead_letter_topic = context.view().dead_letter_topic.clone();
+    let retry_topic = context.view().retry_topic.clone();
     let unused_links = context.view().unused_links.clone();
     let mut causes: Vec<Cause> = [
         error,
         settings,
         blocked,
         dead_letter_topic.map(|reason| Cause::DeadLetterTopic { reason }),
+        retry_topic.map(|reason| Cause::RetryTopic { reason }),
         stuck_handler(&context.sizer),
         callback_problem(assigned.clone()),
         migration

@@ -160,6 +160,11 @@ impl RetryPolicy {
         self
     }
 
+    /// Keeps only the attempts and the backoff.
+    pub(crate) fn without_last_step(&self) -> Self {
+        Self { exhausted: None, dead_letter_topic: None, has_retry_topic: false, ..*self }
+    }
+
     /// Makes the last step a dead letter, unless the application has chosen one.
     pub(crate) fn default_to_dead_letters(&mut self) {
         self.exhausted.get_or_insert(Exhausted::DeadLetter);
