@@ -111,6 +111,58 @@ async fn only_failed_messages_are_retried_and_they_are_not_overtaken() {
 }
 
 #[tokio::test]
+async fn a_retry_is_not_the_last_write_of_its_key() {
+    let (fixture, cluster) = Fixture::new(1);
+    cluster.fill_keys(0, ["order", "other", "order"].map(str::to_owned));
+    let writes = Arc::new(Mutex::new(Vec::new()));
+    let table = Arc::clone(&writes);
+    let handler = move |batch: Batch| {
+        let write = |delivery: &Delivery| {
+            if delivery.offset() == 0 && delivery.attempt() == 1 {
+                return Outcome::Retry;
+            }
+            table.lock().unwrap().push((delivery.offset(), delivery.attempt()));
+            Outcome::Done
+        };
+        batch.iter().map(write).collect::<Vec<_>>()
+    };
+    let sub = now(fixture.subscriber().retry(QUICK).handle_batch_blocking(10, handler)).unwrap();
+    eventually("all is done", || cluster.committed(0) == Some(3)).await;
+    assert_eq!(*writes.lock().unwrap(), [(1, 1), (2, 1), (0, 2), (2, 1)]);
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn one_bad_message_does_not_take_its_batch_to_the_last_step() {
+    let cases = [
+        (Outcome::Retry, Exhausted::Skip),
+        (Outcome::Retry, Exhausted::DeadLetter),
+        (Outcome::dead_letter("a bad row"), Exhausted::DeadLetter),
+    ];
+    for (failure, last_step) in cases {
+        let (fixture, cluster) = Fixture::new(1);
+        cluster.fill(0, 10);
+        let stored = Calls::default();
+        let table = Arc::clone(&stored);
+        let handler = move |batch: Batch| {
+            if batch.iter().any(|delivery| delivery.offset() == 4) {
+                return failure.clone();
+            }
+            record_call(&table, &batch);
+            Outcome::Done
+        };
+        let subscriber = fixture.subscriber().retry(QUICK.then(last_step)).dead_letters(Arc::new(AcceptAll));
+        let sub = now(subscriber.handle_batch_blocking(10, handler)).unwrap();
+        eventually("all is done", || cluster.committed(0) == Some(10)).await;
+        let stored: Vec<i64> =
+            stored.lock().unwrap().iter().flat_map(|(_, offsets)| offsets.clone()).collect();
+        assert_eq!(stored, [0, 1, 2, 3, 5, 6, 7, 8, 9], "{last_step:?}");
+        assert_eq!(counts(&sub).skipped + counts(&sub).dead_lettered, 1);
+        sub.shutdown(TIMEOUT).await.unwrap();
+    }
+}
+
+#[tokio::test]
 async fn messages_without_an_outcome_are_retried() {
     let (fixture, cluster) = Fixture::new(1);
     cluster.fill(0, 10);

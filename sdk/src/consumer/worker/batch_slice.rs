@@ -121,7 +121,11 @@ impl BatchSlice {
 
     /// Returns the key of the first message.
     pub(super) fn key(&self) -> Option<&[u8]> {
-        self.batch.records.key(self.from as usize)
+        self.key_of(0)
+    }
+
+    pub(super) fn key_of(&self, nth: usize) -> Option<&[u8]> {
+        self.batch.records.key(self.from as usize + nth)
     }
 
     pub(super) fn len(&self) -> usize {

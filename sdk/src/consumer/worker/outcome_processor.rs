@@ -105,6 +105,14 @@ impl OutcomeProcessor {
         }
     }
 
+    /// Returns `true` if `outcome` would skip `message` or make it a dead letter.
+    pub(super) fn gives_up(&self, message: QueuedMessage<'_>, outcome: &Outcome) -> bool {
+        matches!(
+            self.retry.decide(message.attempt(), outcome, 0),
+            RetryDecision::Skip | RetryDecision::DeadLetter
+        )
+    }
+
     /// Processes the result of a handler call on `worker`.
     pub(crate) fn process(
         &self,

@@ -2,7 +2,7 @@
 
 use std::{
     any::Any,
-    collections::VecDeque,
+    collections::{HashSet, VecDeque},
     ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant},
@@ -228,18 +228,29 @@ impl WorkerRun {
         if guard.was_cancelled(self.messages().map(QueuedMessage::offset)) {
             return;
         }
-        if matches!(outcomes, Outcomes::Same(Outcome::Permanent(_), _)) && self.messages().nth(1).is_some() {
-            // One bad message must not take the others with it to the last step of the retry policy.
+        if self.needs_isolation(&outcomes) {
             self.slices = self.slices.iter().flat_map(BatchSlice::isolate).collect();
             return;
         }
         let (mut failed, mut index) = (VecDeque::new(), 0);
+        let mut retried_keys = HashSet::new();
         for slice in &self.slices {
             for (nth, message) in slice.messages().enumerate() {
                 let mut left = slice.nth(nth);
-                match self.processor.process(message, guard, self.worker, outcomes.of(index)) {
+                let result = outcomes.of(index);
+                index += 1;
+                // The retry would overwrite the result of a later message of its key, so that one runs again.
+                let follows_retry = !retried_keys.is_empty() && retried_keys.contains(&slice.key_of(nth));
+                if follows_retry && result.0 == Outcome::Done {
+                    failed.push_back(left);
+                    continue;
+                }
+                match self.processor.process(message, guard, self.worker, result) {
                     NextAction::Done => {}
                     NextAction::Retry(delay) => {
+                        if self.lane.is_some() && slice.key_of(nth).is_some() {
+                            retried_keys.insert(slice.key_of(nth));
+                        }
                         self.retry_delay = self.retry_delay.max(Some(delay));
                         left.fail();
                         failed.push_back(left);
@@ -249,7 +260,6 @@ impl WorkerRun {
                         failed.push_back(left);
                     }
                 }
-                index += 1;
             }
         }
         if let Some((first, last)) = failed.front().zip(failed.back()) {
@@ -257,6 +267,17 @@ impl WorkerRun {
             first.assignment().set_failed_batch(offsets, matches!(outcomes, Outcomes::Same(..)));
         }
         self.slices = failed;
+    }
+
+    /// Returns `true` if the failure of a whole batch would take all its messages to the last step of the retry
+    /// policy. One bad message may have caused it, so each gets a call of its own first.
+    fn needs_isolation(&self, outcomes: &Outcomes) -> bool {
+        let Outcomes::Same(outcome, _) = outcomes else { return false };
+        if *outcome == Outcome::Done || self.messages().nth(1).is_none() {
+            return false;
+        }
+        matches!(outcome, Outcome::Permanent(_))
+            || self.messages().any(|message| self.processor.gives_up(message, outcome))
     }
 
     #[inline]
