@@ -2,7 +2,7 @@
 
 use std::{
     sync::{Arc, Weak, atomic::Ordering::Relaxed},
-    time::Instant,
+    time::{Duration, Instant},
 };
 
 use super::AssignedPartitions;
@@ -16,6 +16,10 @@ use crate::{
     },
     engine::ConsumerControl,
 };
+
+/// How long a revocation goes on waiting once the brokers no longer confirm that the member owns the partitions.
+/// After a long rebalance the next heartbeat confirms it, and a default session has 9 s left at that point.
+const MAX_UNCONFIRMED: Duration = Duration::from_secs(5);
 
 impl AssignedPartitions {
     /// Names the poll loop that drives the client from now on.
@@ -89,10 +93,15 @@ impl AssignedPartitions {
             self.notify_released(partitions, AssignmentKind::Lost, &deadline);
             true
         } else {
+            let mut confirmed_at = Instant::now();
             release.drain(self, &deadline, || {
                 release.wait_briefly();
                 self.serve_poll_loop(control);
-                true
+                // The client cannot report a loss while it is in this callback.
+                if revoked.iter().all(|epoch| epoch.ownership_wait().is_none()) {
+                    confirmed_at = Instant::now();
+                }
+                confirmed_at.elapsed() < MAX_UNCONFIRMED
             });
             let is_flushed = self.notify_released(partitions, AssignmentKind::Revoked, &deadline);
             if is_flushed {
