@@ -84,6 +84,14 @@ impl Recorder {
         self.attach(subscriber).now_or_never().expect("the route is known")
     }
 
+    /// Like [`subscribe`](Self::subscribe), with a blocking handler, whose calls the SDK cannot cancel.
+    ///
+    /// # Panics
+    /// If the subscription is refused, or has to wait for its route.
+    pub fn subscribe_blocking(&self, subscriber: Subscriber) -> Subscription {
+        self.attach_blocking(subscriber).now_or_never().expect("the route is known")
+    }
+
     /// Records a call, which returns as soon as its message is not held.
     pub async fn call(&self, delivery: &Delivery) {
         self.state.lock().start(delivery);

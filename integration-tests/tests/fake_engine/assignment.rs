@@ -263,7 +263,7 @@ async fn a_manual_switch_of_a_standalone_reader_revokes_and_assigns() {
 }
 
 #[tokio::test]
-async fn a_shutdown_reports_a_handler_that_has_outlasted_its_revocation() {
+async fn revoked_follows_the_cancellation_of_a_call() {
     let (fixture, cluster, journal) = setup(1);
     cluster.fill(0, 1);
     journal.handler.hold(0, 0);
@@ -277,6 +277,21 @@ async fn a_shutdown_reports_a_handler_that_has_outlasted_its_revocation() {
     journal
         .expect(if is_cancelled { &["Assigned a [0]"] } else { &["Assigned a [0]", "Revoked a [0]"] })
         .await;
+    sub.shutdown(TIMEOUT).await.unwrap();
+    assert_eq!((journal.handler.finished().len(), counts(&sub).order_breaks), (0, 0));
+}
+
+#[tokio::test]
+async fn a_shutdown_reports_a_handler_that_has_outlasted_its_revocation() {
+    let (fixture, cluster, journal) = setup(1);
+    cluster.fill(0, 1);
+    journal.handler.hold(0, 0);
+    let sub = journal.handler.subscribe_blocking(fixture.subscriber().drain_limit(Duration::from_millis(50)));
+    eventually("the member has joined", || !cluster.state().members.is_empty()).await;
+    cluster.push_event(0, Event::Assign(vec![0]));
+    eventually("a handler runs", || journal.handler.count() == 1).await;
+    cluster.push_event(0, Event::Revoke(vec![0]));
+    eventually("the partition is released", || cluster.state().members[0].held.is_empty()).await;
     // The first call sets the deadline. The second waits for the same shutdown, however long closing takes.
     let first = sub.shutdown(Duration::from_secs(1)).await;
     assert!(first.is_err());

@@ -63,7 +63,7 @@ async fn fatal_error_replaces_the_client_and_keeps_order() {
     cluster.fill(0, 5);
     let script = Recorder::new();
     script.hold(0, 2);
-    let sub = script.subscribe(fixture.subscriber());
+    let sub = script.subscribe_blocking(fixture.subscriber());
     eventually("the third message is being handled", || script.started(0).len() == 3).await;
     eventually("the earlier offsets are committed", || cluster.committed(0) == Some(2)).await;
     cluster.push_event(0, Event::Fail(failure(FailureKind::Fatal)));
@@ -124,7 +124,7 @@ async fn shutdown_meets_its_deadline_with_stuck_handlers() {
         // A quarter of the deadline, up to 2 s, is reserved for closing. A stalled thread needs all of that.
         let ended = tokio::time::timeout(TIMEOUT, sub.shutdown(Duration::from_secs(8))).await.unwrap();
         assert!(matches!(ended, Err(ShutdownError::HandlersRunning { running: 2, .. })), "{ended:?}");
-        assert!(cluster.state().members[0].left);
+        assert_eq!(cluster.state().members[0].left, !blocking, "a running call keeps its partition");
     }
 }
 
@@ -231,7 +231,7 @@ async fn ended_waits_for_handlers_after_the_client_is_gone() {
     cluster.fill(0, 1);
     let script = Recorder::new();
     script.hold(0, 0);
-    let sub = script.subscribe(fixture.subscriber());
+    let sub = script.subscribe_blocking(fixture.subscriber());
     eventually("it runs", || script.count() == 1).await;
     cluster.push_event(0, Event::Fail(failure(FailureKind::Fenced)));
     assert!(tokio::time::timeout(Duration::from_secs(1), sub.ended()).await.is_err());

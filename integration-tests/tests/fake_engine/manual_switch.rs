@@ -92,7 +92,7 @@ async fn stalled_drain_is_forced_at_the_timeout_and_counted() {
     script.hold(0, 2);
     // The backlog is known only if it is read within the switch limit.
     let subscriber = fixture.subscriber().switch_limit(Duration::from_secs(3));
-    let sub = script.subscribe(subscriber.drain_limit(Duration::from_millis(500)));
+    let sub = script.subscribe_blocking(subscriber.drain_limit(Duration::from_millis(500)));
     eventually("one message is stuck", || script.started(0).len() == 3).await;
     eventually("the earlier offsets are committed", || old.committed(0) == Some(2)).await;
     fixture.switch_to("b");

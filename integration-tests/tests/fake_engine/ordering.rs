@@ -169,7 +169,7 @@ async fn reassigned_key_waits_only_for_its_own_earlier_call() {
     script.hold(0, 3);
     let subscriber = fixture.subscriber().workers(2).ordering(Ordering::Key);
     // Nothing is committed, so every message is redelivered.
-    let sub = script.subscribe(subscriber.commit_interval(NEVER));
+    let sub = script.subscribe_blocking(subscriber.commit_interval(NEVER));
     eventually("the member has joined", || !cluster.state().members.is_empty()).await;
     cluster.push_event(0, Event::Assign(vec![0]));
     eventually("one key is stuck, all others are done", || counts(&sub).handled == 90).await;

@@ -21,7 +21,7 @@ async fn reassigned_partition_is_not_confused_with_its_earlier_assignment() {
     cluster.fill(0, 3);
     let script = Recorder::new();
     script.hold(0, 0);
-    let sub = script.subscribe(fixture.subscriber().drain_limit(Duration::from_millis(50)));
+    let sub = script.subscribe_blocking(fixture.subscriber().drain_limit(Duration::from_millis(50)));
     eventually("the member has joined", || !cluster.state().members.is_empty()).await;
     cluster.push_event(0, Event::Assign(vec![0]));
     eventually("the first message is being handled", || script.started(0) == [0]).await;
@@ -51,7 +51,7 @@ async fn completion_after_a_loss_is_not_committed() {
     cluster.fill(0, 1);
     let script = Recorder::new();
     script.hold(0, 0);
-    let sub = script.subscribe(fixture.subscriber().drain_limit(Duration::from_millis(50)));
+    let sub = script.subscribe_blocking(fixture.subscriber().drain_limit(Duration::from_millis(50)));
     eventually("the member has joined", || !cluster.state().members.is_empty()).await;
     cluster.push_event(0, Event::Assign(vec![0]));
     eventually("it is being handled", || script.started(0) == [0]).await;
@@ -71,7 +71,7 @@ async fn late_completion_does_not_change_the_new_owners_offset() {
     let script = Recorder::new();
     script.hold(1, 3);
     let limit = Duration::from_millis(50);
-    let first = script.subscribe(fixture.subscriber().drain_limit(limit));
+    let first = script.subscribe_blocking(fixture.subscriber().drain_limit(limit));
     eventually("one message is stuck", || script.started(1).len() == 4).await;
     let other = Recorder::new();
     let second = other.subscribe(fixture.subscriber());
@@ -81,7 +81,7 @@ async fn late_completion_does_not_change_the_new_owners_offset() {
     eventually("the late completion is counted", || counts(&first).late_completions == 1).await;
     first.shutdown(TIMEOUT).await.unwrap();
     assert_eq!(cluster.committed(1), Some(10));
-    assert_eq!(counts(&first).drain_timeouts, 1);
+    assert_eq!((counts(&first).drain_timeouts, counts(&first).order_breaks), (1, 1));
     second.shutdown(TIMEOUT).await.unwrap();
 }
 

@@ -85,3 +85,25 @@ async def test_a_timeout_and_a_seek_work_beside_a_retry_topic(sandbox):
         assert await subscription.seek(0, 0) == 0
         await eventually_async(lambda: len(calls) == 4)
     assert calls == [1, 2, 3, 1]
+
+
+@in_loop
+async def test_a_call_is_cancelled_before_its_partition_is_released(sandbox):
+    events = []
+
+    async def handle(_):
+        events.append("began")
+        try:
+            if len(events) == 1:
+                await asyncio.Event().wait()
+        finally:
+            events.append("ended")
+
+    options = {"drain_limit": 0.05, "properties": {"partition.assignment.strategy": "range"}}
+    async with sandbox.connect_async() as first, sandbox.connect_async() as second:
+        await first.send("orders", b"")
+        await first.subscribe("billing", handle, **options)
+        await eventually_async(lambda: events)
+        await second.subscribe("billing", handle, **options)
+        await eventually_async(lambda: len(events) == 4)
+    assert events == ["began", "ended", "began", "ended"]

@@ -193,7 +193,9 @@ impl ConsumerClient for FakeClient {
         if !held.is_empty() {
             self.revoke(&held, false);
         }
-        let slow = self.control.cluster.state().slow;
+        let state = self.control.cluster.state();
+        let slow = state.slow + state.slow_close;
+        drop(state);
         std::thread::sleep(slow);
     }
 }

@@ -63,6 +63,8 @@ pub(crate) struct State {
     pub(super) auto_assigns: bool,
     /// Commits and closing take this long.
     pub(crate) slow: Duration,
+    /// Closing alone takes this long.
+    pub(crate) slow_close: Duration,
     /// Whether new clients refuse a waker, as those of an engine written for version 0.1.0 do.
     pub(crate) never_wakes: bool,
     /// The number of admin clients opened, and of their requests for committed offsets.

@@ -132,7 +132,7 @@ async fn stuck_handler_delays_a_rebalance_only_until_the_drain_timeout() {
     let stuck = Recorder::new();
     (0..2).for_each(|p| stuck.hold(p, 4));
     let subscriber = || kafka.subscriber().property(STEADY_SESSION.0, STEADY_SESSION.1);
-    let first = stuck.subscribe(subscriber().drain_limit(Duration::from_millis(300)));
+    let first = stuck.subscribe_blocking(subscriber().drain_limit(Duration::from_millis(300)));
     eventually("both are stuck", || stuck.count() == 10).await;
     // Unlike a broker, the mock cluster rejects commits during a rebalance.
     until_committed(&kafka, 2, 4).await;

@@ -150,3 +150,30 @@ async fn none_of_three_members_runs_more_than_half_of_the_retries() {
         assert!(counts().iter().all(|count| count * 2 <= EACH), "{:?}", counts());
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_pause_of_a_partition_holds_its_stored_retries() {
+    let (_sandbox, zms) = deployment(18).await;
+    let calls = Recorder::new();
+    calls.hold(0, 9);
+    let recorder = calls.clone();
+    let billing = zms.subscribe("billing").retry(POLICY).handle_blocking(move |delivery: Delivery| {
+        recorder.call_blocking(&delivery);
+        let fails = delivery.offset() == 9 && delivery.attempt() == 1;
+        if fails { Outcome::RetryAfter(SOON) } else { Outcome::Done }
+    });
+    let billing = billing.await.unwrap();
+    calls.at_least(10).await;
+    billing.pause_partitions(&[0]);
+    calls.release_all();
+    eventually("the retry has been fetched and is overdue", || {
+        let partitions = billing.inspect().partitions;
+        let mut retries = partitions.iter().filter(|it| it.topic.as_str() == "retry.billing");
+        retries.any(|it| it.oldest.as_ref().is_some_and(|oldest| oldest.age > SOON * 50))
+    })
+    .await;
+    assert_eq!(attempts_of(&calls, 9), [1]);
+    billing.resume_partitions(&[0]);
+    eventually("the retry runs", || attempts_of(&calls, 9) == [1, 2]).await;
+    within("the close", zms.close(HOUR)).await.unwrap();
+}
