@@ -46,9 +46,9 @@ func (s *subscriptions) use(group string, function func(*C.ZmsSubscription)) err
 	return nil
 }
 
-// Pause stops the fetching of this client's consumer of a group, for the given partitions or for all. The
-// consumer stays in its group, and still handles the messages that it has fetched. The pause survives
-// rebalances, and a migration waits for its end.
+// Pause stops this client's consumer of a group from beginning any call or retry, for the given partitions or
+// for all. Running calls finish, and the consumer stays in its group. The pause survives rebalances, and a
+// migration waits for its end.
 func (c *Client) Pause(group string, partitions ...int32) error {
 	return c.setPaused(group, partitions, true)
 }

@@ -166,7 +166,7 @@ class Subscription:
         self.shutdown(shutdown_timeout)
 
     def pause(self, partitions: Iterable[int] | None = None) -> None:
-        """Stops fetching these partitions, or all. The member still handles the messages that it has."""
+        """Begins no further call or retry for these partitions, or for all. Running calls finish."""
         self._native.set_paused(checked_partitions(partitions), True)
 
     def resume(self, partitions: Iterable[int] | None = None) -> None:
