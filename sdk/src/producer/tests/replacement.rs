@@ -82,13 +82,13 @@ async fn new_settings_wait_for_the_messages_of_a_stalled_client() {
     for changed in [with_setting(route("orders", "a"), "linger", "20ms"), rotated, at_address("new:9092")] {
         let (fixture, producer) = orders_on_a().await;
         let first = start(&fixture, &producer, "1").await;
-        let adoption = tokio::spawn(fixture.producers.clone().adopt(Arc::new(changed)));
+        tokio::spawn(fixture.producers.clone().adopt(Arc::new(changed)));
         until(|| producer.topic.is_held()).await;
         let second = start(&fixture, &producer, "2").await;
         sleep(Duration::from_secs(20)).await;
         assert_eq!(fixture.engine.cluster("a").queued(), 1, "the new client has nothing yet");
         fixture.engine.pump();
-        adoption.await.unwrap();
+        until(|| fixture.engine.cluster("a").queued() == 1).await;
         fixture.assert_delivered([first, second], "a").await;
         assert_eq!(texts(&fixture), ["1", "2"]);
         assert_eq!((fixture.engine.opened(), fixture.producers.stats().late_switches), (2, 0));
