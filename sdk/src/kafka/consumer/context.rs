@@ -36,6 +36,8 @@ pub(super) struct ConsumerContext {
     pub(super) rebalanced: AtomicBool,
     /// The listener has had no assignment yet, or has lost all partitions since its last one.
     pub(super) awaits_assignment: AtomicBool,
+    /// librdkafka has partitions, even if the listener has given them up.
+    pub(super) has_partitions: AtomicBool,
     /// The group has assigned partitions of another topic to this member.
     pub(super) has_other_topic: AtomicBool,
     /// `None` for a client that joins no group.
@@ -66,6 +68,7 @@ impl ConsumerContext {
             poll_waker: Arc::clone(&readers.poll_waker),
             rebalanced: AtomicBool::new(false),
             awaits_assignment: AtomicBool::new(true),
+            has_partitions: AtomicBool::new(false),
             has_other_topic: AtomicBool::new(false),
             session: session.map(Arc::new),
             closing: AtomicBool::new(false),
@@ -154,9 +157,7 @@ impl ConsumerContext {
         } else {
             consumer.unassign()
         };
-        let mut prefetch = self.prefetch.lock();
-        prefetch.remove(consumer, partitions);
-        self.awaits_assignment.store(prefetch.assigned().is_empty(), Ordering::Relaxed);
+        self.prefetch.lock().remove(consumer, partitions);
         unassigned
     }
 
@@ -190,12 +191,14 @@ impl RebalanceHandler for ConsumerContext {
             if let Some(session) = &self.session {
                 session.on_assignment();
             }
-            self.awaits_assignment.store(false, Ordering::Relaxed);
             self.prepare_assignment(consumer, list, &partitions);
             if consumer.is_cooperative() { consumer.incremental_assign(list) } else { consumer.assign(list) }
         } else {
             self.revoke(consumer, list, &partitions)
         };
+        let has_partitions = !self.prefetch.lock().assigned().is_empty();
+        self.has_partitions.store(has_partitions, Ordering::Relaxed);
+        self.awaits_assignment.store(event == Rebalance::Revoke && !has_partitions, Ordering::Relaxed);
         self.rebalanced.store(true, Ordering::Relaxed);
         if let Err(error) = done {
             self.log.warn("rebalance", &format!("cannot apply the assignment: {error}"));

@@ -166,7 +166,9 @@ impl KafkaConsumer {
     /// have served all events.
     fn rejoin_before_expiry(&self, polled_at: Instant) -> Result<(), EngineError> {
         let context = self.native.context();
-        let Some(session) = context.session.as_ref().filter(|it| it.on_idle_poll(polled_at)) else {
+        let has_partitions = context.has_partitions.load(Ordering::Relaxed);
+        let Some(session) = context.session.as_ref().filter(|it| it.on_idle_poll(polled_at, has_partitions))
+        else {
             return Ok(());
         };
         context.log.warn("session", "the group's coordinator does not respond; giving up the partitions");
@@ -176,9 +178,12 @@ impl KafkaConsumer {
         if session.broker_assigns {
             // The member keeps its id, and joins with it again.
             self.native.unsubscribe();
-        } else {
+        } else if ffi::is_member(self.native.client()) {
             // Unsubscribing would leave the group, and forget the id too.
             subscribe(PLACEHOLDER_TOPIC)?;
+        } else {
+            // librdkafka has forgotten the id already, and rejoins by itself.
+            return Ok(());
         }
         subscribe(&self.topic)
     }

@@ -41,6 +41,8 @@ pub(super) struct Session {
     /// The member has `group.protocol=consumer`.
     pub(super) broker_assigns: bool,
     pub(super) deadline: Arc<OwnershipDeadline>,
+    timeout: Duration,
+    /// The part of the timeout for which the member relies on its session.
     limit: Duration,
     max_poll_interval: Duration,
     state: Mutex<State>,
@@ -103,6 +105,7 @@ impl Session {
                 .get("group.protocol")
                 .is_some_and(|it| it.eq_ignore_ascii_case("consumer")),
             deadline: Arc::new(OwnershipDeadline::new()),
+            timeout,
             limit: if has_room { with_margin } else { timeout },
             max_poll_interval: duration("max.poll.interval.ms")?,
             state: Mutex::default(),
@@ -118,18 +121,25 @@ impl Session {
     }
 
     /// Records a poll that began at `now` and has found no event. Returns `true` once for each session that is
-    /// about to expire.
-    pub(super) fn on_idle_poll(&self, now: Instant) -> bool {
+    /// about to expire, if the member must act on that.
+    pub(super) fn on_idle_poll(&self, now: Instant, has_partitions: bool) -> bool {
         let mut state = self.state.lock();
         state.polled_at = Some(now);
         let expires = matches!(state.timer, Timer::Joined) && self.is_late(&state, now);
+        // Without partitions, a rejoin only keeps the id. After a freeze it would race with librdkafka's timer,
+        // and librdkafka aborts if the subscription changes while it joins without an id. With partitions it
+        // first waits for their revocation, and so for the next poll.
+        let can_keep_id = !self.broker_assigns
+            && state.confirmed_at.is_some_and(|at| now < at + (self.limit + self.timeout) / 2);
+        let must_rejoin = expires && (has_partitions || can_keep_id);
         if expires {
-            state.confirmed_at = None;
+            let requests_metadata = must_rejoin && !self.broker_assigns;
             state.timer =
-                if self.broker_assigns { Timer::Rebalancing } else { Timer::Expired { last_metadata: now } };
+                if requests_metadata { Timer::Expired { last_metadata: now } } else { Timer::Rebalancing };
+            state.confirmed_at = None;
         }
         self.publish_deadline(&state);
-        expires
+        must_rejoin
     }
 
     pub(super) fn next_step(&self, now: Instant) -> SessionStep {
@@ -245,12 +255,13 @@ mod tests {
         let session = Session {
             broker_assigns,
             deadline: Arc::new(OwnershipDeadline::new()),
+            timeout: LIMIT * 5 / 4,
             limit: LIMIT,
             max_poll_interval: MAX_POLL_INTERVAL,
             state: Mutex::default(),
         };
         let now = Instant::now();
-        assert!(!session.on_idle_poll(now) && session.deadline.has_passed(now));
+        assert!(!session.on_idle_poll(now, true) && session.deadline.has_passed(now));
         let api = if broker_assigns { ApiKey::CONSUMER_GROUP_HEARTBEAT } else { ApiKey::SYNC_GROUP };
         session.on_group_response(api, now);
         session.on_assignment();
@@ -261,9 +272,9 @@ mod tests {
     /// Returns a session that has given up partitions 0 and 1, and the time of its expiry.
     fn expired() -> (Session, Instant) {
         let (session, joined) = joined(false);
-        assert!(!session.on_idle_poll(joined + LIMIT / 2));
-        assert!(session.on_idle_poll(joined + LIMIT));
-        assert!(!session.on_idle_poll(joined + LIMIT * 2));
+        assert!(!session.on_idle_poll(joined + LIMIT / 2, true));
+        assert!(session.on_idle_poll(joined + LIMIT, true));
+        assert!(!session.on_idle_poll(joined + LIMIT * 2, true));
         assert_eq!(session.give_up(vec![0, 1]), [0, 1]);
         (session, joined + LIMIT)
     }
@@ -276,7 +287,16 @@ mod tests {
             assert!(!session.deadline.has_passed(at + LIMIT));
             session.on_group_response(api, at + LIMIT * 2);
             assert!(session.deadline.has_passed(at + LIMIT * 2));
-            assert!(session.on_idle_poll(at + LIMIT * 2));
+            assert!(session.on_idle_poll(at + LIMIT * 2, true));
+        }
+    }
+
+    #[test]
+    fn a_member_without_partitions_rejoins_only_ahead_of_librdkafka() {
+        for (silence, rejoins) in [(LIMIT, true), (LIMIT * 2, false)] {
+            let (session, at) = joined(false);
+            assert_eq!(session.on_idle_poll(at + silence, false), rejoins);
+            assert_eq!(session.next_step(at + LIMIT * 3) == SessionStep::RequestMetadata, rejoins);
         }
     }
 
@@ -287,7 +307,7 @@ mod tests {
             session.on_group_response(ApiKey::HEARTBEAT, at + LIMIT / 2 * beat);
         }
         assert!(session.deadline.has_passed(at + MAX_POLL_INTERVAL));
-        assert!(!session.on_idle_poll(at + MAX_POLL_INTERVAL));
+        assert!(!session.on_idle_poll(at + MAX_POLL_INTERVAL, true));
         assert!(!session.deadline.has_passed(at + MAX_POLL_INTERVAL));
     }
 
@@ -296,7 +316,7 @@ mod tests {
         let (session, at) = joined(false);
         let later = at + LIMIT * 2;
         session.on_request(ApiKey::JOIN_GROUP);
-        assert!(!session.on_idle_poll(later), "the member keeps its partitions");
+        assert!(!session.on_idle_poll(later, true), "the member keeps its partitions");
         session.on_group_response(ApiKey::SYNC_GROUP, later);
         assert!(session.deadline.has_passed(later));
         session.on_request(ApiKey::HEARTBEAT);
