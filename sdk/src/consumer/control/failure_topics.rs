@@ -87,10 +87,14 @@ impl FailureTopics {
         crate::util::runtime::background().spawn(async move {
             let retries = async {
                 let Some(topic) = &self.retries else { return };
-                while (registry.keep_route)(topic.clone()).await != Some(true) {
+                let exists =
+                    || context.retries.as_ref().map_or(Some(true), |store| store.exists.get().copied());
+                while (registry.keep_route)(topic.clone()).await != Some(true) || exists().is_none() {
                     tokio::time::sleep(INTERVAL).await;
                 }
-                self.await_access(topic, "retries", &context, |view| &mut view.retry_topic).await;
+                if exists() == Some(true) {
+                    self.await_access(topic, "retries", &context, |view| &mut view.retry_topic).await;
+                }
             };
             let dead_letters = self.await_dead_letter_topic(&context, &registry);
             let links = self.report_unused_links(&context, registry.links.clone(), is_member);
