@@ -1,5 +1,6 @@
 //! Subscriptions on real brokers.
 
+mod assignments;
 #[cfg(target_os = "linux")]
 mod backlog;
 mod crashes;
