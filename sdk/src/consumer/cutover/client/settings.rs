@@ -26,12 +26,15 @@ use crate::{
             overrides::{describe_refused, usable},
         },
         partition::assigned::AssignedPartitions,
-        status::health::PersistentFailureKind,
+        status::health::{Failure, PersistentFailureKind},
     },
     util::background::BackgroundQuery,
 };
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a member waits for the others to give up the classic protocol. Each first finishes its calls,
+/// which by default may take nearly as long.
+const PROTOCOL_SWITCH_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// New settings that have not worked yet.
 pub(super) struct PendingSettings {
@@ -48,6 +51,7 @@ enum Stage {
     /// The probe succeeded and the old client is closed.
     Joining {
         previous: Arc<GroupRoute>,
+        since: Instant,
     },
     /// Not retried until the settings change: each attempt would rebalance the group.
     RolledBack,
@@ -125,7 +129,7 @@ impl ClientDriver {
                 }
                 Ok(Ok(())) => {
                     (pending.stage, pending.failure) =
-                        (Stage::Joining { previous: Arc::clone(state.route()) }, None);
+                        (Stage::Joining { previous: Arc::clone(state.route()), since: Instant::now() }, None);
                     next = Some(Arc::clone(&pending.route));
                 }
                 result => {
@@ -136,14 +140,13 @@ impl ClientDriver {
                 }
             },
             Stage::Joining { .. } if is_joined => return None,
-            Stage::Joining { previous } => match failure.filter(|it| it.kind != PersistentFailureKind::Ended)
-            {
+            Stage::Joining { previous, since } => match failure.filter(|it| is_final(it, since.elapsed())) {
                 Some(failure) => {
                     pending.fail(failure.reason);
                     pending.stage = Stage::RolledBack;
                     next = Some(with_settings_of(&previous, &pending.route));
                 }
-                None => pending.stage = Stage::Joining { previous },
+                None => pending.stage = Stage::Joining { previous, since },
             },
             // The previous settings have stopped working too, for example because their password was revoked.
             Stage::RolledBack
@@ -190,6 +193,14 @@ fn with_settings_of(source: &GroupRoute, route: &GroupRoute) -> Arc<GroupRoute> 
         consumer: source.consumer.clone(),
         ..route.clone()
     })
+}
+
+/// Returns whether a failure of a member that has been joining for `waited` condemns its new settings.
+fn is_final(failure: &Failure, waited: Duration) -> bool {
+    // The coordinator refuses `group.protocol=consumer` like this while the group has classic members. If this
+    // member returned to the classic protocol, it would keep the others from switching in turn.
+    let awaits_others = failure.reason.contains("GroupIdNotFound") && waited < PROTOCOL_SWITCH_TIMEOUT;
+    failure.kind != PersistentFailureKind::Ended && !awaits_others
 }
 
 /// The coordinator refuses a new assignor until the last member with the old one has left, so a rollback would keep the
