@@ -2,15 +2,21 @@
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
+use tokio::sync::Mutex;
 use tracing::Level;
-use zms_integration_tests::{captured_log::Log, recorder::Recorder, wait::TIMEOUT};
-use zms_sdk::{Delivery, Message, RetryPolicy, consumer::Exhausted, testing::Sandbox};
+use zms_integration_tests::{
+    captured_log::Log, recorder::Recorder, sandbox::orders_and_billing, wait::TIMEOUT,
+};
+use zms_sdk::{Delivery, Message, Producer, RetryPolicy, consumer::Exhausted, testing::Sandbox};
 
 const MESSAGES: usize = 2_000;
 
+/// The tests share the log.
+static TURN: Mutex<()> = Mutex::const_new(());
+
 #[tokio::test(flavor = "multi_thread")]
 async fn thousands_of_failures_log_only_a_few_lines() {
-    let log = Log::at(Level::INFO);
+    let (log, _turn) = (Log::at(Level::INFO), TURN.lock().await);
     let sandbox = Sandbox::start(["a"]).await.unwrap();
     sandbox.topic("orders", 1, "a").await.unwrap();
     sandbox.group("billing", "orders").await.unwrap();
@@ -34,5 +40,27 @@ async fn thousands_of_failures_log_only_a_few_lines() {
     assert!(!skipped.is_empty() && log.lines().count() < 50, "{log}");
     for line in skipped {
         assert!(line.contains("group=billing cluster=a topic=orders partition=0 offset="), "{line}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sends_that_fail_with_nobody_waiting_log_one_line_and_do_not_fail_a_later_close() {
+    let (log, _turn) = (Log::at(Level::INFO), TURN.lock().await);
+    let sends: [fn(&Producer); 2] = [
+        |producer| producer.send_oneway(Message::new("paid").partition(99)),
+        |producer| drop(producer.try_send(Message::new("paid").partition(99))),
+    ];
+    for send in sends {
+        let sandbox = orders_and_billing(1).await;
+        let zms = sandbox.connect().await.unwrap();
+        let producer = zms.producer("orders").await.unwrap();
+        producer.send(Message::new("first")).await.unwrap();
+        (0..100).for_each(|_| send(&producer));
+        producer.flush().await;
+        assert_eq!(zms.status().sends.not_sent, 100);
+        zms.close(TIMEOUT).await.unwrap();
+        let log = log.take();
+        let lines: Vec<_> = log.lines().filter(|line| line.contains("a send has failed")).collect();
+        assert!(matches!(lines[..], [line] if line.contains("WARN") && line.contains("orders")), "{log}");
     }
 }

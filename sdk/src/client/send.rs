@@ -55,7 +55,10 @@ impl Zms {
             self.inner.resolver.resolve_for(topic, slice::from_ref(&message), Demand::Detached).await;
         match resolved.map(Producer::new) {
             Ok(producer) => producer.send_with(message, callback).await,
-            Err(error) => callback(Err(SendError::unresolved(topic, error, message))),
+            Err(error) => {
+                self.inner.producers.log_failure(topic, &error);
+                callback(Err(SendError::unresolved(topic, error, message)));
+            }
         }
     }
 

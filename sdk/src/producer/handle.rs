@@ -1,6 +1,6 @@
 //! [`Producer`], the handle by which a service sends to one topic.
 
-use std::{fmt, pin::pin, sync::atomic::Ordering, time::Duration};
+use std::{fmt, pin::pin, time::Duration};
 
 use futures_util::FutureExt as _;
 use tokio::{sync::oneshot, time::Instant};
@@ -91,7 +91,7 @@ impl Producer {
     }
 
     /// Sends a message without waiting and without reporting the result. The message is dropped if the send buffer is
-    /// full. Dropped and failed messages are counted.
+    /// full. Dropped and failed messages are counted, and logged in at most one warning every 10 s.
     pub fn send_oneway(&self, mut message: Message) {
         if let Some(reservation) = self.topic.reserve(&(&message).into(), false) {
             return reservation.fill(&mut message, Reply::OneWay);
@@ -100,9 +100,6 @@ impl Producer {
             Ok(permit) => self.topic.submit(self.record(message, permit, Reply::OneWay)),
             Err(failure) => {
                 let error = self.buffer_error(failure, footprint(&message), message);
-                if !self.topic.drop_logged.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(refusal = %error, "a one-way message was dropped; further ones are only counted");
-                }
                 Reply::OneWay.fail(error, &self.topic.shared.counters);
             }
         }

@@ -85,10 +85,15 @@ impl Producers {
         self.topics.get_routed(topic).map(TopicRef::Resolved).map(Producer::new)
     }
 
-    /// Counts a one-way message that never reached its topic's producer, and logs the first one.
+    /// Counts and logs a one-way message that never reached its topic's producer.
     pub(crate) fn drop_oneway(&self, topic: &str, reason: &dyn std::fmt::Display) {
         self.shared.counters.dropped_oneway.increment();
-        self.shared.counters.log_unrouted_oneway(topic, reason);
+        self.log_failure(topic, reason);
+    }
+
+    /// Logs a failure that never reached its topic's producer, and that no caller may be waiting for.
+    pub(crate) fn log_failure(&self, topic: &str, error: &dyn std::fmt::Display) {
+        self.shared.counters.log_failure(topic, error);
     }
 
     /// Takes a snapshot without stopping any send, so the counts may be from slightly different moments.

@@ -17,7 +17,7 @@ use crate::{engine::FailureKind, message::Receipt};
 
 /// A future for the result of an accepted message.
 ///
-/// Dropping it does not cancel the send: the message is still sent, and its result is counted.
+/// Dropping it does not cancel the send: the message is still sent, and a failure is counted and logged.
 pub struct Sending {
     /// Dropped before `topic`, so that the resolver finds the send cancelled when its request ends.
     result: oneshot::Receiver<SendResult>,

@@ -59,12 +59,16 @@ impl<F: FnOnce(SendResult) + Send + 'static> Respond for F {
 }
 
 impl Reply {
-    /// Counts a failure and passes it to the caller.
+    /// Counts and logs a failure, and passes it to the caller.
     pub(crate) fn fail(self, error: SendError, counters: &Counters) {
         let is_unknown = matches!(error, SendError::Unknown { .. });
         if is_unknown { &counters.unknown } else { &counters.not_sent }.increment();
         if matches!(self, Self::OneWay) {
             counters.dropped_oneway.increment();
+        }
+        // The consumer logs the failures of its own sends.
+        if !matches!(self, Self::Internal(_)) {
+            counters.log_failure(error.topic(), &error);
         }
         catching_panics(counters, || self.respond(Err(error)));
     }

@@ -1,7 +1,7 @@
 //! The producer's counters, and their public snapshots.
 
 use std::{
-    sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering},
+    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
     time::Duration,
 };
 
@@ -10,10 +10,11 @@ use tokio::time::Instant;
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     producer::pool::{ClusterUse, Usage},
+    stats::statistics,
 };
 
 use super::waits::{SendWaits, WaitMeters, WaitTimes, micros};
-use crate::util::{counter::Counter, serialize};
+use crate::util::{counter::Counter, log_throttle::LogThrottle, serialize};
 
 /// The live values behind [`ProducerStats`]. The `*_now` fields are gauges.
 #[derive(Debug, Default)]
@@ -24,7 +25,7 @@ pub(crate) struct Counters {
     /// The messages of the application that have failed after their admission to the buffer.
     pub(crate) undelivered: Counter,
     pub(crate) dropped_oneway: Counter,
-    unrouted_oneway_logged: AtomicBool,
+    failure_log: LogThrottle,
     pub(crate) callback_panics: Counter,
     pub(crate) switches: Counter,
     pub(crate) late_switches: Counter,
@@ -42,10 +43,14 @@ pub(crate) struct Counters {
 }
 
 impl Counters {
-    /// Logs the first one-way message that is dropped because its topic has no route.
-    pub(crate) fn log_unrouted_oneway(&self, topic: &str, reason: &dyn std::fmt::Display) {
-        if !self.unrouted_oneway_logged.swap(true, Ordering::Relaxed) {
-            tracing::warn!(topic, %reason, "a one-way message was dropped; further ones are only counted");
+    /// Logs a failure that the application may never see. The SDK cannot tell whether it will: a future can be
+    /// dropped after its result has arrived, and the callback of a binding outlives a cancelled wait.
+    pub(crate) fn log_failure(&self, topic: &str, error: &dyn std::fmt::Display) {
+        // The publisher of statistics logs its own failures.
+        if !statistics::is_internal(topic)
+            && let Some(suppressed) = self.failure_log.pass()
+        {
+            tracing::warn!(topic, %error, suppressed, "a send has failed");
         }
     }
 

@@ -11,7 +11,6 @@ use crate::producer::{
         failed::FailedSends,
         hold::{CloseState, HoldReason, hold_error},
         record::{PendingRecord, SendContext},
-        reply::Reply,
     },
     status::SendError,
 };
@@ -87,9 +86,6 @@ impl TopicPipeline {
         let PendingRecord { message, context, route_wait } = record;
         drop(route_wait);
         let error = if let Some(source) = resolve_error {
-            if matches!(context.caller.reply, Reply::OneWay) {
-                self.shared.counters.log_unrouted_oneway(self.name.as_str(), &source);
-            }
             SendError::unresolved(self.name.as_str(), source, message)
         } else {
             hold_error(self.name.clone(), self.cluster(), reason, &context, message)

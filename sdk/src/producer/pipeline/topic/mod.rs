@@ -52,8 +52,6 @@ pub(crate) struct TopicPipeline {
     pub(crate) quota: TopicQuota,
     pub(crate) meter: Arc<TopicMeter>,
     pub(crate) acked: AckedByCluster,
-    /// Whether a dropped one-way message has been logged.
-    pub(crate) drop_logged: AtomicBool,
     /// Locked before `state`.
     pub(super) open_block: Mutex<Option<Box<OpenBlock>>>,
     /// The number of records that have been submitted.
@@ -85,7 +83,6 @@ impl TopicPipeline {
             shared,
             meter: Arc::new(TopicMeter::new()),
             acked: AckedByCluster::default(),
-            drop_logged: AtomicBool::new(false),
             open_block: Mutex::default(),
             submitted: AtomicU64::new(0),
             gate: TopicGate::held(),
