@@ -1,6 +1,9 @@
 //! Connecting, sending and subscribing.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering},
+};
 
 use pyo3::{exceptions::PyTypeError, prelude::*};
 use zms_bindings::{ConnectOptions, ProcessLocal, Settings, StartCall, render_metrics, subscribe};
@@ -8,7 +11,7 @@ use zms_bindings::{ConnectOptions, ProcessLocal, Settings, StartCall, render_met
 use crate::{
     events::{Events, Queue},
     message::message,
-    pending::{Pending, seconds},
+    pending::{Pending, UnreadFailures, seconds},
     sandbox::Sandbox,
     subscription::{Assignment, Subscription},
     value::{OrRaise, Value},
@@ -29,7 +32,7 @@ pub(crate) fn connect(
     let queue = Arc::clone(events.queue(py)?);
     Ok(Pending::start(async {
         let client = zms_bindings::Client::connect(options).await?;
-        Ok(Value::Client(Client(ProcessLocal::new((client, queue)))))
+        Ok(Value::Client(Client(ProcessLocal::new((client, queue)), UnreadFailures::default())))
     }))
 }
 
@@ -45,7 +48,7 @@ pub(crate) fn metrics(py: Python<'_>) -> PyResult<String> {
 }
 
 #[pyclass(frozen, module = "zms._native")]
-pub(crate) struct Client(ProcessLocal<(zms_bindings::Client, Queue)>);
+pub(crate) struct Client(ProcessLocal<(zms_bindings::Client, Queue)>, UnreadFailures);
 
 #[pymethods]
 impl Client {
@@ -63,8 +66,10 @@ impl Client {
         let (client, queue) = self.0.get().or_raise(py)?;
         let message = message(value, key, headers)?;
         let admission = if let Ok(pending) = target.cast_exact::<Pending>() {
-            let slot = Arc::clone(pending.get().slot(py)?);
-            client.send(topic, message, None, move |result| slot.complete(result.map(Value::Receipt)))
+            let (slot, unread) = (Arc::clone(pending.get().slot(py)?), Arc::clone(&self.1));
+            client.send(topic, message, None, move |result| {
+                slot.complete_send(result.map(Value::Receipt), unread);
+            })
         } else if !target.is_callable() {
             return Err(PyTypeError::new_err("the callback must be a function"));
         } else {
@@ -111,6 +116,10 @@ impl Client {
             let subscription = subscribe(client, group, settings, start, start_call).await?;
             Ok(Value::Subscription(Subscription(ProcessLocal::new(Arc::new(subscription)))))
         }))
+    }
+
+    fn unread_failures(&self) -> usize {
+        self.1.load(Ordering::Relaxed)
     }
 
     fn health(&self, py: Python<'_>) -> PyResult<String> {

@@ -1,15 +1,17 @@
 //! The result of an operation in progress.
 
 use std::{
-    mem,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::{Duration, Instant},
 };
 
 use parking_lot::{Condvar, Mutex};
 use pyo3::{exceptions::PyTimeoutError, prelude::*, sync::PyOnceLock};
 use tokio::task::AbortHandle;
-use zms_bindings::{Failure, FailureKind, ProcessLocal, spawn};
+use zms_bindings::{Failure, ProcessLocal, spawn};
 
 use crate::{
     events::{Events, Function, Queue},
@@ -27,6 +29,9 @@ pub(crate) fn sleep_with(py: Python<'_>, sleep: Py<PyAny>) {
     SLEEP.get_or_init(py, || sleep);
 }
 
+/// The number of a client's sends that have failed, and whose result nothing has asked for.
+pub(crate) type UnreadFailures = Arc<AtomicUsize>;
+
 #[derive(Default)]
 pub(crate) struct Slot {
     state: Mutex<State>,
@@ -37,13 +42,27 @@ pub(crate) struct Slot {
 struct State {
     result: Option<Result<Value, Failure>>,
     is_done: bool,
-    was_read: bool,
+    /// The application has asked for the result, even if it has then stopped waiting.
+    is_claimed: bool,
+    /// The count that includes this failure until it is claimed.
+    counted_in: Option<UnreadFailures>,
     listener: Option<(Queue, Function)>,
     /// Gets a copy of a send's result.
     observer: Option<(Queue, Function)>,
 }
 
 impl Slot {
+    pub(crate) fn complete_send(&self, result: Result<Value, Failure>, unread: UnreadFailures) {
+        if result.is_err() {
+            let mut state = self.state.lock();
+            if !state.is_claimed {
+                unread.fetch_add(1, Ordering::Relaxed);
+                state.counted_in = Some(unread);
+            }
+        }
+        self.complete(result);
+    }
+
     pub(crate) fn complete(&self, result: Result<Value, Failure>) {
         let mut state = self.state.lock();
         if let Some((queue, function)) = state.observer.take() {
@@ -62,28 +81,22 @@ impl Slot {
         }
     }
 
+    fn claim(&self) {
+        let mut state = self.state.lock();
+        state.is_claimed = true;
+        if let Some(unread) = state.counted_in.take() {
+            unread.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
     fn wait(&self, timeout: Duration) {
         self.changed.wait_while_for(&mut self.state.lock(), |state| !state.is_done, timeout);
     }
 }
 
-impl Drop for Slot {
-    fn drop(&mut self) {
-        use FailureKind::{BufferFull, Closed, NotSent, OutcomeUnknown, Unsendable};
-        let state = mem::take(self.state.get_mut());
-        if let Some(Err(Failure {
-            kind: NotSent | Unsendable | BufferFull | Closed | OutcomeUnknown,
-            message,
-            ..
-        })) = state.result
-            && !state.was_read
-        {
-            tracing::error!(error = message, "a send has failed, and nothing has read its result");
-        }
-    }
-}
-
 /// The future result of a send. The send continues if you drop it.
+///
+/// If the send fails and nothing has called `result`, the client's `close` raises `ShutdownError`.
 #[pyclass(frozen, generic, module = "zms")]
 pub(crate) struct Pending {
     slot: ProcessLocal<Arc<Slot>>,
@@ -123,6 +136,7 @@ impl Pending {
     #[pyo3(signature = (timeout = None))]
     fn result(&self, py: Python<'_>, timeout: Option<f64>) -> PyResult<Py<PyAny>> {
         let slot = self.slot(py)?;
+        slot.claim();
         let began = Instant::now();
         let deadline = timeout.and_then(|timeout| began.checked_add(seconds(timeout)));
         while !slot.state.lock().is_done {
@@ -141,7 +155,6 @@ impl Pending {
         }
         let take = || {
             let mut state = slot.state.lock();
-            state.was_read = true;
             // A failure stays, so that each call raises a new exception.
             let result = match &state.result {
                 Some(Err(failure)) => Err(failure.clone()),
@@ -175,9 +188,11 @@ impl Pending {
         Ok(())
     }
 
+    /// Gives up the result. That cancels any operation but a send.
     #[pyo3(name = "_cancel")]
     fn cancel(&self) {
-        if self.slot.get().is_ok() {
+        if let Ok(slot) = self.slot.get() {
+            slot.claim();
             self.task.as_ref().inspect(|task| task.abort());
         }
     }

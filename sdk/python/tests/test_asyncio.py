@@ -1,4 +1,5 @@
 import asyncio
+import concurrent.futures
 
 import pytest
 from support import SOON, assert_once_and_by_key, eventually_async, in_loop, numbered, numbers
@@ -160,3 +161,24 @@ async def test_a_send_that_is_returned_without_await_decides_the_outcome(sandbox
         await client.subscribe("billing", forward, attempts=2, exhausted="skip", **SOON)
         await eventually_async(lambda: 1 in seen)
     assert seen[:3] == [0, 0, 1]
+
+
+@in_loop
+async def test_the_returned_future_of_a_thread_decides_the_outcome(sandbox):
+    seen = []
+
+    def bill(delivery):
+        seen.append(delivery.offset)
+        if delivery.offset == 0:
+            raise ConnectionError
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+
+        async def submit(delivery):
+            return pool.submit(bill, delivery)
+
+        async with sandbox.connect_async() as client:
+            await client.send_batch("orders", numbered(range(2)))
+            await client.subscribe("billing", submit, attempts=2, exhausted="skip", **SOON)
+            await eventually_async(lambda: 1 in seen)
+    assert seen == [0, 0, 1]

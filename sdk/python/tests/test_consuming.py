@@ -122,6 +122,39 @@ def test_a_returned_send_decides_the_outcome(sandbox, client, returns):
     assert seen == [0, 1, 1, 2, 3]
 
 
+def test_returned_futures_decide_the_outcome(client):
+    client.send_batch("orders", numbered(range(3)))
+    seen = []
+
+    def bill(delivery):
+        seen.append(delivery.offset)
+        if delivery.offset == 0:
+            raise ConnectionError
+        return client.send("not a name", b"") if delivery.offset == 1 else None
+
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        subscription = client.subscribe(
+            "billing", lambda it: pool.submit(bill, it), attempts=2, exhausted="skip", **SOON
+        )
+        eventually(lambda: 2 in seen)
+        subscription.shutdown()
+    assert seen == [0, 0, 1, 1, 2]
+
+
+def test_every_send_of_a_returned_list_counts_as_read(sandbox):
+    seen = []
+    with sandbox.connect() as client:
+
+        def forward(delivery):
+            seen.append(delivery.offset)
+            return [client.send("not a name", b"") for _ in range(2)] if delivery.offset == 0 else None
+
+        client.send_batch("orders", numbered(range(2)))
+        client.subscribe("billing", forward, attempts=2, exhausted="skip", **SOON)
+        eventually(lambda: 1 in seen)
+    assert seen == [0, 0, 1]
+
+
 def test_invalid_json_is_not_retried(client, caplog):
     client.send_batch("orders", [b"{", b"1"])
     seen = []

@@ -65,9 +65,33 @@ def test_errors_say_whether_the_message_may_be_stored(sandbox):
         client.send("orders", b"").result()
 
 
-def test_a_failure_that_nothing_reads_is_logged(client, caplog):
-    client.send("orders", bytes(2 << 20))
-    eventually(lambda: "nothing has read its result" in caplog.text)
+@pytest.mark.parametrize("is_kept", [False, True])
+def test_failures_that_nothing_reads_are_logged_once_and_fail_the_block(sandbox, caplog, is_kept):
+    with pytest.raises(zms.ShutdownError, match="3 sends have failed"), sandbox.connect() as client:
+        sends = [client.send("orders", bytes(2 << 20)) for _ in range(3)]
+        client.flush()
+        if not is_kept:
+            sends.clear()
+    eventually(lambda: "a send has failed" in caplog.text)
+    assert caplog.text.count("a send has failed") == 1
+
+
+def test_an_abandoned_wait_and_a_callback_do_not_fail_the_close(sandbox, caplog):
+    with sandbox.connect(settings={"resolve_timeout": "500ms"}) as client:
+        abandoned = client.send("unknown", b"")
+        with pytest.raises((TimeoutError, zms.NotSentError)):
+            abandoned.result(0)
+        client.send_with("not a name", b"", lambda *_: None)
+        client.flush()
+    assert abandoned.done()
+    eventually(lambda: "a send has failed" in caplog.text)
+
+
+@pytest.mark.parametrize(("status", "raised"), [(0, zms.ShutdownError), (3, SystemExit)])
+def test_an_unread_failure_replaces_only_a_successful_exit(sandbox, status, raised):
+    with pytest.raises(raised), sandbox.connect() as client:
+        client.send("not a name", b"")
+        raise SystemExit(status)
 
 
 def test_a_value_of_the_wrong_type_sends_nothing(client):

@@ -50,8 +50,13 @@ class Client:
     def __enter__(self) -> Self:
         return self
 
-    def __exit__(self, *_exception: object) -> None:
-        self.close()
+    def __exit__(self, _type: object, error: BaseException | None, _traceback: object) -> None:
+        # An exception leaves results unread, and an error about those must not replace it.
+        is_success = error is None or (isinstance(error, SystemExit) and not error.code)
+        if is_success:
+            self.close()
+        else:
+            self._close(SHUTDOWN_TIMEOUT)
 
     def send(self, topic: str, value: Value, *, key: Key = None, headers: Headers = None) -> Pending[Receipt]:
         """Starts a send, and waits only while the send buffer is full. Call `result()` for the receipt."""
@@ -62,7 +67,13 @@ class Client:
             sending._observe(self._callbacks.events, end_span)
         admission = self._native.send(topic, value, key, headers, sending)
         if admission is not None:
-            wait(admission)
+            try:
+                admission.result()
+            except BaseException:
+                # The caller gets this exception in place of the send's result.
+                sending._cancel()
+                admission._cancel()
+                raise
         return sending
 
     def send_with(
@@ -83,7 +94,14 @@ class Client:
     def send_batch(self, topic: str, messages: Iterable[Value]) -> list[Receipt | SendError]:
         """Sends messages in order, and returns the receipt or the error of each."""
         checked = checked_batch(messages)
-        return [_outcome(sending) for sending in [self.send(topic, message) for message in checked]]
+        sends: list[Pending[Receipt]] = []
+        try:
+            sends.extend(self.send(topic, message) for message in checked)
+            return [_outcome(sending) for sending in sends]
+        except BaseException:
+            for sending in sends:
+                sending._cancel()
+            raise
 
     def flush(self) -> None:
         """Waits until every send has its result and its callback has returned."""
@@ -115,8 +133,15 @@ class Client:
     def close(self, timeout: float = SHUTDOWN_TIMEOUT) -> None:
         """Stops the subscriptions and flushes. Raises `ShutdownError` if that leaves work unfinished.
 
-        A call from one of the client's handlers only starts that.
+        It also raises that error if a `send` has failed and nothing has called its `result`. A call from one
+        of the client's handlers only starts the shutdown.
         """
+        self._close(timeout)
+        if threading.current_thread() not in self._callers and (count := self._native.unread_failures()):
+            sends = "1 send has" if count == 1 else f"{count} sends have"
+            raise ShutdownError(f"{sends} failed, and nothing has called `result`; the log has the cause")
+
+    def _close(self, timeout: float) -> None:
         self._callbacks.refuse_callback()
         closing = self._native.close(timeout)
         if threading.current_thread() in self._callers:

@@ -4,6 +4,8 @@ import asyncio
 import inspect
 from annotationlib import Format
 from collections.abc import Callable, Sequence
+from concurrent.futures import Future
+from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from types import AsyncGeneratorType, CodeType, CoroutineType, FunctionType, GeneratorType
@@ -76,13 +78,9 @@ def check_result(result: object) -> None:
 
 
 def call(function: Callable[[Any], object], argument: object) -> None:
-    """Calls a handler. If it returns sends, this waits for them, and raises the first error."""
+    """Calls a handler. If it returns sends or futures, this waits for them, and raises the first error."""
     if (result := function(argument)) is not None:
-        for item in _items(result):
-            if isinstance(item, _native.Pending):
-                item.result()
-            else:
-                _check_item(item)
+        _settle(result)
 
 
 async def call_async(function: Callable[[Any], object], argument: object) -> None:
@@ -91,15 +89,37 @@ async def call_async(function: Callable[[Any], object], argument: object) -> Non
     if type(result := function(argument)) is CoroutineType:
         result = await result
     if result is not None:
-        await _settle(result)
+        await _settle_async(result)
 
 
-async def _settle(result: object) -> None:
-    for item in _items(result):
-        if inspect.isawaitable(item):
-            await _settle(await item)
-        elif isinstance(item, _native.Pending):
-            await asyncio.to_thread(item.result)
+def _settle(result: object) -> None:
+    items = _items(result)
+    # All work ends before a failure is raised, because it would otherwise overlap with the retry.
+    for item in items:
+        if isinstance(item, _native.Pending | Future):
+            with suppress(Exception):
+                item.result()
+    for item in items:
+        if isinstance(item, _native.Pending | Future):
+            _settle(item.result())
+        else:
+            _check_item(item)
+
+
+async def _settle_async(result: object) -> None:
+    items = _items(result)
+    # As in `_settle`.
+    for item in items:
+        with suppress(Exception):
+            if isinstance(item, Future):
+                await asyncio.wrap_future(item)
+            elif isinstance(item, _native.Pending):
+                await asyncio.to_thread(item.result)
+    for item in items:
+        if isinstance(item, _native.Pending | Future):
+            await _settle_async(item.result())
+        elif inspect.isawaitable(item):
+            await _settle_async(await item)
         else:
             _check_item(item)
 
