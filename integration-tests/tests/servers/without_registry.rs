@@ -195,3 +195,25 @@ fn a_service_that_is_rolled_back_after_a_migration_is_told_to_return() {
     fixture.run("migrate wait $T --until moved --timeout 1ms").expect(33);
     assert_contains(fixture.expect_state("$T", "ready")["remedy"].as_str().unwrap(), "ZMS_ZK");
 }
+
+#[test]
+fn a_reader_keeps_its_imported_name_but_cannot_take_that_of_a_group_with_members() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    let name = fixture.expand("$T-table");
+    let read = |zms: &Zms| block_on(zms.standalone(&fixture.topic).positions_as(&name).handle_blocking(drop));
+    let reader = read(&connect_directly()).unwrap();
+    fixture.done("produce $T old --partition 0");
+    await_that("it has committed", || fixture.committed(fixture.source(), &name).is_some());
+    block_on(reader.shutdown(TIMEOUT)).unwrap();
+    fixture.done("cluster import a --match $T*");
+    assert_contains(&fixture.done("group list"), &name);
+
+    let zms =
+        block_on(Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect()).unwrap();
+    block_on(read(&zms).unwrap().shutdown(TIMEOUT)).unwrap();
+
+    let member = block_on(Recorder::new().join(zms.subscribe(&name)));
+    block_on(member.shutdown(TIMEOUT)).unwrap();
+    assert_contains(&read(&zms).unwrap_err().to_string(), &format!("names the registered group {name}"));
+    block_on(zms.close(TIMEOUT)).unwrap();
+}

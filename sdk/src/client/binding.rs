@@ -6,7 +6,10 @@ use futures_util::future::try_join_all;
 use tracing::warn;
 use zms_core::{
     consumer::retry_topic,
-    metadata::name::{GroupName, TopicName, shell_quoted},
+    metadata::{
+        name::{GroupName, TopicName, shell_quoted},
+        path,
+    },
     migration::{
         registration::{RegistrationData, Role},
         restore::RESTORE_PROTO,
@@ -43,6 +46,10 @@ impl Zms {
         group: &str,
         request: BindRequest,
     ) -> Result<GroupBinding, SubscribeError> {
+        // A reader that commits under the name of its own group registers as a member of it.
+        if request.positions_as.as_deref() != Some(group) {
+            self.check_positions(&GroupName::new(group)?, &request).await?;
+        }
         let mut binding = self.bind_group(group, &request.topics, request.is_manual_assign).await?;
         let linked = match self.inner.direct {
             Some(_) => needed_topics::check(&mut binding, &request).await?,
@@ -148,6 +155,7 @@ impl Zms {
             let reason = "a standalone reader has one topic, so `topics` cannot name others".to_owned();
             return Err(SubscribeError::Option { group, reason });
         }
+        self.check_positions(&group, &request).await?;
         let guard = self.inner.subscriptions.reserve(None)?;
         let lease = self.inner.router.reader(&topic, &group).await?;
         let mut binding = self.binding(group, Arc::new(guard), lease);
@@ -155,6 +163,38 @@ impl Zms {
             needed_topics::check(&mut binding, &request).await?;
         }
         Ok(binding)
+    }
+
+    /// Refuses to commit a standalone reader's offsets under the name of a group, which would skip those records.
+    ///
+    /// An entry alone proves nothing, because `cluster import` registers the name of a reader that has run without
+    /// a registry. But only members register below an entry.
+    async fn check_positions(&self, group: &GroupName, request: &BindRequest) -> Result<(), SubscribeError> {
+        // The check of the options reports an invalid name.
+        let Some(Ok(name)) = request.positions_as.as_ref().map(GroupName::new) else { return Ok(()) };
+        let has_had_members = match self.inner.router.away_since() {
+            Some(_) => Err("the registry is unreachable".to_owned()),
+            None => {
+                self.inner.registry.has_had_children(&path::group(&name)).await.map_err(|it| it.to_string())
+            }
+        };
+        match has_had_members {
+            Ok(false) => Ok(()),
+            Ok(true) => {
+                let reason = format!(
+                    "positions_as names the registered group {name}, whose members would miss the messages that \
+                     this reader commits; choose another name, or run `zmsctl group remove {}` if the reader \
+                     replaces that group",
+                    shell_quoted(name.as_str())
+                );
+                Err(SubscribeError::Option { group: group.clone(), reason })
+            }
+            // A reader must be able to restart from its snapshot during an outage of the registry.
+            Err(error) => {
+                warn!(%name, error, "cannot check whether positions_as names a registered group");
+                Ok(())
+            }
+        }
     }
 
     fn binding(&self, group: GroupName, guard: Arc<SubscriptionGuard>, lease: GroupLease) -> GroupBinding {

@@ -84,6 +84,8 @@ pub(crate) struct BindRequest {
     pub(crate) properties: Vec<(String, String)>,
     /// The options select broadcast or standalone mode.
     pub(crate) is_manual_assign: bool,
+    /// The group id under which a standalone reader commits.
+    pub(crate) positions_as: Option<String>,
     /// The retry policy writes to a retry topic, so the subscription cannot start without one.
     pub(crate) needs_retry_topic: bool,
     /// The other options allow the subscription to read a retry topic.
@@ -112,6 +114,7 @@ impl PendingBinding {
             dead_letter_policy: sends_dead_letters.then(|| options.retry.clone()),
             properties: options.properties.clone(),
             is_manual_assign,
+            positions_as: options.mode.positions_as.clone(),
             needs_retry_topic: options.retry.has_retry_topic && !is_manual_assign,
             can_read_retries: !options.has_callback() && !is_manual_assign,
         };

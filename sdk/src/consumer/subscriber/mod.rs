@@ -567,6 +567,8 @@ impl Subscriber {
 
     /// Commits a standalone subscription's offsets under this group id, which nothing else may use. Default: offsets
     /// are not stored.
+    ///
+    /// The subscription does not start if the name is that of a registered group which has had members.
     #[must_use]
     pub fn positions_as(mut self, name: impl Into<String>) -> Self {
         self.options.mode.positions_as = Some(name.into());
