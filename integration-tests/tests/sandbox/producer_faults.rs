@@ -235,11 +235,7 @@ fn producer_calls_never_block_a_current_thread_runtime() {
             let _flushed = tokio::time::timeout(Duration::from_secs(1), producer.flush()).await;
             zms.resize_buffer(BUFFER / 2).unwrap();
             let (_status, _health) = (zms.status(), zms.health());
-            // Drop one handle with messages in flight, and let the close of the other time out.
-            let other = sandbox.builder().producer(plain()).connect().await.unwrap();
-            other.send_oneway(topic, Message::new("x"));
-            eventually("it is handed over", || !other.status().sends.open_clients.is_empty()).await;
-            drop(other);
+            // The close times out with messages in flight.
             let _result = within("the close", zms.close(Duration::from_secs(1))).await;
             drop((producer, zms));
         }

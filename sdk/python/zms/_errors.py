@@ -141,7 +141,8 @@ def _chain(error: BaseException) -> Iterator[BaseException]:
 
 def _verdict(error: BaseException) -> BaseException | None:
     """Returns the outermost exception in the chain that replaces the usual retry."""
-    return next((it for it in _chain(error) if isinstance(it, PermanentError | DeadLetter | RetryAfter)), None)
+    verdicts = (it for it in _chain(error) if isinstance(it, PermanentError | DeadLetter | RetryAfter))
+    return next(verdicts, None)
 
 
 def ending_of(error: BaseException) -> str:
@@ -168,7 +169,7 @@ _logged_places: set[tuple[type, str, int]] = set()
 
 
 def _log_new_traceback(error: BaseException) -> None:
-    """Logs a traceback once for each type and line, without the exception's text, which may quote a message."""
+    """Logs a traceback once for each type and line, without the text, which may quote a message."""
     frames = list(traceback.walk_tb(error.__traceback__))
     if not frames or len(_logged_places) >= _MAX_PLACES:
         return

@@ -113,7 +113,9 @@ async fn the_optional_lists_of_health_keep_their_keys() {
     let node = sandbox.registry().read("/zms/topic/orders").await.unwrap().unwrap();
     sandbox.registry().set("/zms/topic/orders", "{".into(), node.version).await.unwrap();
     eventually("the route is stale", || !zms.health().stale.is_empty()).await;
+    // Only earlier releases have reported a dropped subscription.
     let mut health = zms.health();
+    health.subscriptions[0].health = Health::Stopped { fault: None };
     health.dropped.push(health.subscriptions[0].group.clone());
     assert_keys(SINCE_0_1_1, "health-lists", || json!(health)).await;
 }
