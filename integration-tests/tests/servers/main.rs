@@ -8,6 +8,7 @@ mod consumer;
 mod delivery;
 mod error_codes;
 mod errors;
+mod failed_sends;
 mod fenced_brokers;
 mod from_slow_targets;
 mod harness;
