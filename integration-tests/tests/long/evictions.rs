@@ -7,51 +7,51 @@ use zms_integration_tests::{
     proxy::RewritingProxy,
     recorder::Recorder,
     services::Shared,
-    wait::{TIMEOUT, eventually, eventually_within},
+    wait::{TIMEOUT, await_that, block_on, eventually_within},
 };
 use zms_sdk::Zms;
 
 /// The brokers' session for the group protocol `consumer`, and librdkafka's default for the classic one.
 const SESSION: Duration = Duration::from_secs(45);
 
-async fn gives_up_its_partition_within_the_session(properties: &[(&str, &str)]) {
+fn gives_up_its_partition_within_the_session(properties: &[(&str, &str)]) {
     let (cluster, name, calls) = (Shared::get().a(), Shared::unique("orders"), Recorder::new());
     cluster.create_topic(&name, 1).unwrap();
     write_records(cluster, &name, 0, &vec![PlainRecord::text("k", "order"); 3]);
     let proxy = RewritingProxy::start(&cluster.direct_bootstrap()).unwrap();
-    let zms = Zms::builder().kafka(proxy.proxy().address()).connect().await.unwrap();
+    let zms = block_on(Zms::builder().kafka(proxy.proxy().address()).connect()).unwrap();
     let subscriber = zms.subscribe(&name).topics([&name]);
     calls.hold(0, 0);
-    let member =
-        calls.join(properties.iter().fold(subscriber, |it, (name, value)| it.property(*name, *value))).await;
-    calls.at_least(1).await;
+    let member = block_on(
+        calls.join(properties.iter().fold(subscriber, |it, (name, value)| it.property(*name, *value))),
+    );
+    block_on(calls.at_least(1));
 
     proxy.proxy().hang().unwrap();
     // A heartbeat may have been due already.
     let limit = SESSION.saturating_sub(Duration::from_secs(5));
-    eventually_within(limit, "the partition is lost", || member.inspect().partitions.is_empty()).await;
+    block_on(eventually_within(limit, "the partition is lost", || member.inspect().partitions.is_empty()));
     calls.release_all();
     proxy.proxy().restore().unwrap();
-    eventually("the member has it again", || calls.started(0).contains(&2)).await;
-    zms.close(TIMEOUT).await.unwrap();
+    await_that("the member has it again", || calls.started(0).contains(&2));
+    block_on(zms.close(TIMEOUT)).unwrap();
     assert_eq!(calls.started(0), [0, 0, 1, 2], "the buffered messages have waited for the next assignment");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_the_consumer_protocol_stops_before_it_is_evicted() {
-    gives_up_its_partition_within_the_session(&[("group.protocol", "consumer")]).await;
+#[test]
+fn a_member_with_the_consumer_protocol_stops_before_it_is_evicted() {
+    gives_up_its_partition_within_the_session(&[("group.protocol", "consumer")]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_static_member_stops_before_it_is_evicted() {
-    gives_up_its_partition_within_the_session(&[("group.instance.id", "one")]).await;
+#[test]
+fn a_static_member_stops_before_it_is_evicted() {
+    gives_up_its_partition_within_the_session(&[("group.instance.id", "one")]);
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_static_member_with_the_consumer_protocol_stops_before_it_is_evicted() {
+#[test]
+fn a_static_member_with_the_consumer_protocol_stops_before_it_is_evicted() {
     gives_up_its_partition_within_the_session(&[
         ("group.protocol", "consumer"),
         ("group.instance.id", "one"),
-    ])
-    .await;
+    ]);
 }

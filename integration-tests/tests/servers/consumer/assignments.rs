@@ -62,25 +62,31 @@ fn close<const N: usize>(handles: [Zms; N]) {
     }
 }
 
+fn restart_static_member_with_another_topic(assignor: &str) {
+    let (old, new) = (topic(2, 0), topic(2, 5));
+    let start = |topic: &str| {
+        let (zms, calls) = (connect_directly(), Recorder::new());
+        let subscriber =
+            classic(&zms, &old, topic).instance_id("one").property("partition.assignment.strategy", assignor);
+        (block_on(calls.join(subscriber)), zms, calls)
+    };
+    let (_member, zms, _) = start(&old);
+    close([zms]);
+    write_records(Shared::get().a(), &old, 0, &[PlainRecord::text("k", &old)]);
+    let (_member, zms, calls) = start(&new);
+    await_that("the new topic is read", || calls.count() >= 10);
+    close([zms]);
+    assert_eq!((calls.count(), calls.count_where(|it| it.payload() == Some(new.as_bytes()))), (10, 10));
+}
+
 #[test]
-fn a_static_member_that_restarts_with_another_topic_reads_only_that() {
-    for assignor in ["cooperative-sticky", "range"] {
-        let (old, new) = (topic(2, 0), topic(2, 5));
-        let start = |topic: &str| {
-            let (zms, calls) = (connect_directly(), Recorder::new());
-            let subscriber = classic(&zms, &old, topic)
-                .instance_id("one")
-                .property("partition.assignment.strategy", assignor);
-            (block_on(calls.join(subscriber)), zms, calls)
-        };
-        let (_member, zms, _) = start(&old);
-        close([zms]);
-        write_records(Shared::get().a(), &old, 0, &[PlainRecord::text("k", &old)]);
-        let (_member, zms, calls) = start(&new);
-        await_that("the new topic is read", || calls.count() >= 10);
-        close([zms]);
-        assert_eq!((calls.count(), calls.count_where(|it| it.payload() == Some(new.as_bytes()))), (10, 10));
-    }
+fn a_cooperative_static_member_that_restarts_with_another_topic_reads_only_that() {
+    restart_static_member_with_another_topic("cooperative-sticky");
+}
+
+#[test]
+fn an_eager_static_member_that_restarts_with_another_topic_reads_only_that() {
+    restart_static_member_with_another_topic("range");
 }
 
 #[test]
