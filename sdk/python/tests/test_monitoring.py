@@ -26,7 +26,7 @@ def print_parents():
 """
 BLOCKING = """
     def handle(_):
-        client.send("orders", bytes(2 << 20))
+        client.send_batch("orders", [bytes(2 << 20)])
         handled.set()
         raise zms.PermanentError
 
@@ -75,4 +75,4 @@ def test_a_registry_gets_the_metrics(client):
     registry.register(zms.prometheus.Collector())
     client.send("orders", b"").result()
     eventually(lambda: {"counter", "gauge", "histogram"} <= {it.type for it in registry.collect()})
-    assert b'messaging_destination_name="orders"' in prometheus_client.generate_latest(registry)
+    eventually(lambda: b'messaging_destination_name="orders"' in prometheus_client.generate_latest(registry))
