@@ -22,6 +22,8 @@ use zms_sdk::{
 
 /// The longest time from the end of a cluster's writes to an acknowledgement by the standby.
 const LIMIT: Duration = Duration::from_secs(15);
+/// Subscriptions get half of it, and would use that whole share if they waited for a dead cluster.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A topic on `a` with the standby `b`, a controller, and a producer that sends 20 messages a second.
 struct Protected {
@@ -156,6 +158,41 @@ fn dead_letters_new_groups_and_backups_work_while_the_source_is_gone() {
     let restored = Operator::new();
     restored.feed(&["apply", "-", "--no-broker-checks"], &export.stdout).expect(0);
     assert_eq!(restored.done(&["export"]), export.stdout);
+}
+
+/// Closes a member after `fault` has made its topic fail over.
+fn closes_without_its_source(fault: impl FnOnce(&KafkaCluster)) {
+    let source = KafkaCluster::start(1).unwrap();
+    let topic = Protected::start(&source, "", |deployment| drop(deployment.done("group add $T --topic $T")));
+    let (runtime, zms) = topic.connect();
+    let handled = Recorder::new();
+    let member = runtime.block_on(handled.attach(zms.subscribe(&topic.deployment.topic)));
+    await_that("messages are handled", || handled.count() > 0);
+    topic.await_protection();
+    member.pause();
+    await_that("nothing is left to commit", || {
+        let partitions = member.inspect().partitions;
+        partitions
+            .iter()
+            .all(|it| it.committed == it.position && it.oldest.as_ref().is_none_or(|it| it.worker.is_none()))
+    });
+    topic.assert_fails_over_after(|| fault(&source));
+    await_that("the member is on the standby", || member.inspect().cluster.as_str() == "b");
+
+    let began = Instant::now();
+    runtime.block_on(zms.close(CLOSE_TIMEOUT)).unwrap();
+    println!("the close took {:?}", began.elapsed());
+    assert!(began.elapsed() < CLOSE_TIMEOUT / 4, "{:?}", began.elapsed());
+}
+
+#[test]
+fn a_close_does_not_wait_for_a_killed_source() {
+    closes_without_its_source(KafkaCluster::kill);
+}
+
+#[test]
+fn a_close_does_not_wait_for_a_frozen_source() {
+    closes_without_its_source(|source| source.pause().unwrap());
 }
 
 /// Starts a protected topic with a group, and then sets up that group's retry topic without a standby.

@@ -5,11 +5,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-use crossbeam_channel::{Receiver, TryRecvError, bounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use tracing::warn;
 
-use super::Member;
-use crate::{consumer::worker::pool::Pool, util::thread::spawn_detached};
+use super::{Member, REQUEST_TIMEOUT};
+use crate::{consumer::worker::pool::Pool, engine::FailureKind, util::thread::spawn_detached};
 
 /// How long a replacement client waits for its predecessor to close before it joins. Until the old member has left, the
 /// two would share the partitions.
@@ -23,9 +23,9 @@ const CUT_OFF_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct ClosingClients(Vec<ClosingClient>);
 
 struct ClosingClient {
-    /// Nothing is ever sent. The channel disconnects when the client has closed.
-    ended: Receiver<()>,
-    /// Set if the client is expected to take long, so that waiting beyond this time would gain nothing.
+    /// Disconnects when the client has closed. If the client expects to take long, it first sends the time
+    /// after which waiting for it gains nothing.
+    ended: Receiver<Instant>,
     awaited_until: Option<Instant>,
 }
 
@@ -47,16 +47,23 @@ impl ClosingClients {
     /// Returns the member's workers.
     pub(crate) fn close(&mut self, member: Member, stuck_calls: StuckCalls, deadline: Instant) -> Pool {
         let assigned = Arc::clone(&member.assigned);
-        let (release, is_cut_off) = (assigned.begin_release(), member.is_cut_off());
+        let release = assigned.begin_release();
+        let is_unreachable =
+            member.failure().is_some_and(|(error, _)| error.kind == FailureKind::Unreachable);
+        let has_responded = member.commits.is_final_acknowledged();
         let (client, pool) = member.into_parts();
         let keeps_partitions = stuck_calls == StuckCalls::Await && release.has_calls();
-        let now = Instant::now();
-        let awaited_until =
-            if keeps_partitions { Some(now) } else { is_cut_off.then(|| now + CUT_OFF_TIMEOUT) };
-        let (closed, ended) = bounded::<()>(1);
+        let (closed, ended) = bounded(1);
         let spawned = spawn_detached("zms-closing", move || {
+            // A frozen cluster causes no error for a minute.
+            let is_silent =
+                || client.partitions(REQUEST_TIMEOUT).is_err_and(|it| it.kind == FailureKind::Unreachable);
+            // The sends fail only if nothing waits any more.
             if keeps_partitions {
-                release.await_cancelled(now + assigned.drain_limit);
+                let _ = closed.send(Instant::now());
+                release.await_cancelled(Instant::now() + assigned.drain_limit);
+            } else if !has_responded && (is_unreachable || is_silent()) {
+                let _ = closed.send(Instant::now() + CUT_OFF_TIMEOUT);
             }
             release.finish(&assigned);
             client.close();
@@ -65,7 +72,7 @@ impl ClosingClients {
         if let Err(error) = spawned {
             warn!(%error, "cannot start a thread to close a consumer client; dropped it instead");
         }
-        let closing = ClosingClient { ended, awaited_until };
+        let mut closing = ClosingClient { ended, awaited_until: None };
         closing.wait(deadline);
         self.0.push(closing);
         self.has_capacity();
@@ -79,13 +86,13 @@ impl ClosingClients {
 
     /// Returns `true` if another client may be created.
     pub(crate) fn has_capacity(&mut self) -> bool {
-        self.0.retain(|closing| closing.ended.try_recv() == Err(TryRecvError::Empty));
+        self.0.retain_mut(|closing| !closing.wait(Instant::now()));
         self.0.len() < Self::MAX_CLOSING
     }
 
     /// Waits for the clients until `deadline`. Returns `true` if they have all closed.
     pub(crate) fn finish(mut self, deadline: Instant) -> bool {
-        for closing in &self.0 {
+        for closing in &mut self.0 {
             closing.wait(deadline);
         }
         self.has_capacity();
@@ -94,7 +101,13 @@ impl ClosingClients {
 }
 
 impl ClosingClient {
-    fn wait(&self, deadline: Instant) {
-        let _ = self.ended.recv_deadline(self.awaited_until.map_or(deadline, |until| until.min(deadline)));
+    /// Returns `true` if the client has closed.
+    fn wait(&mut self, deadline: Instant) -> bool {
+        loop {
+            match self.ended.recv_deadline(self.awaited_until.map_or(deadline, |until| until.min(deadline))) {
+                Ok(until) => self.awaited_until = Some(until),
+                Err(error) => return error == RecvTimeoutError::Disconnected,
+            }
+        }
     }
 }

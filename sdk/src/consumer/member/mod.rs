@@ -199,11 +199,6 @@ impl Member {
         self.errors.present()
     }
 
-    /// Returns `true` if the client's current error is that a broker cannot be reached.
-    pub(crate) fn is_cut_off(&self) -> bool {
-        self.failure().is_some_and(|(error, _)| error.kind == FailureKind::Unreachable)
-    }
-
     /// Whether the coordinator has rejected the client's assignors since its last assignment.
     pub(crate) fn is_rejected(&self) -> bool {
         self.rejected_at == Some(self.assigned.revision())

@@ -165,6 +165,8 @@ pub(crate) struct CommitScheduler {
     in_flight: Option<InFlightCommit>,
     /// From this time on, the next commit includes unchanged offsets.
     refresh_at: Instant,
+    /// Whether the last request of the final commit was acknowledged.
+    is_final_acknowledged: bool,
 }
 
 struct InFlightCommit {
@@ -184,6 +186,7 @@ impl CommitScheduler {
             timer: Timer::new(first_commit),
             in_flight: None,
             refresh_at: Instant::now() + REFRESH_INTERVAL,
+            is_final_acknowledged: false,
         }
     }
 
@@ -218,6 +221,7 @@ impl CommitScheduler {
                 self.in_flight = Some(commit);
                 return Poll::Pending;
             };
+            self.is_final_acknowledged = response.is_ok();
             let retry_without_metadata = committer.is_metadata_rejected(&response);
             let result = committer.handle_response(commit.request, response);
             if result.is_err() && !retry_without_metadata {
@@ -239,6 +243,11 @@ impl CommitScheduler {
     /// Brings the next commit forward to `at`, unless the scheduler is backing off.
     pub(crate) fn not_later_than(&mut self, at: Instant) {
         self.timer.not_later_than(at);
+    }
+
+    /// Returns `true` if the coordinator has acknowledged a request of the final commit.
+    pub(crate) fn is_final_acknowledged(&self) -> bool {
+        self.is_final_acknowledged
     }
 
     /// Returns `true` if the last commit failed.
