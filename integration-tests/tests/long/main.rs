@@ -5,7 +5,9 @@
 mod alerts;
 mod broker_failures;
 mod cluster_outage;
+mod evictions;
 mod failover;
+mod group_campaign;
 mod harness;
 mod migration;
 mod producer;
