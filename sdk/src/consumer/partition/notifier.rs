@@ -30,6 +30,8 @@ use crate::consumer::{
 pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(30));
 /// `Revoked` and `Lost` get at least this long, even if handlers have used up the deadline.
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The limit of `Lost`. No commit depends on it, so it must not hold the member up for as long as `Revoked` may.
+const MAX_LOST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a revocation waits for an unfinished `Assigned` before it cancels it.
 const ASSIGNED_GRACE: Duration = Duration::from_millis(500);
 
@@ -169,7 +171,9 @@ impl AssignmentNotifier {
         }
         let task = self.spawn(kind, copy, partitions.to_vec());
         let result = loop {
-            if !keep_waiting() && task.started.elapsed() >= MIN_TIMEOUT {
+            let elapsed = task.started.elapsed();
+            let is_overdue = !keep_waiting() || (kind == AssignmentKind::Lost && elapsed >= MAX_LOST_TIMEOUT);
+            if is_overdue && elapsed >= MIN_TIMEOUT {
                 break task.finish(Duration::ZERO);
             }
             if let Some(result) = task.wait(CHECK_INTERVAL) {

@@ -293,7 +293,8 @@ impl Subscriber {
     /// - `Assigned` may take any time, and is retried until it succeeds. Its partitions stay paused meanwhile. A revocation
     ///   cancels it, and it is repeated for the partitions that remain.
     /// - `Revoked` and `Lost` are cancelled when [`drain_limit`](Self::drain_limit) or a shutdown's deadline has passed, but
-    ///   get at least 1 s. The poll loop waits for them, so they must not await this subscription's `seek` or `shutdown`.
+    ///   get at least 1 s, and `Lost` at most 5 s. The poll loop waits for them, so they must not await this
+    ///   subscription's `seek` or `shutdown`.
     ///   If `Revoked` fails, the final commit is skipped. Periodic commits never wait for the callback.
     ///
     /// In a migration, the source's partitions are revoked when the group switches, and then the target's are assigned.
