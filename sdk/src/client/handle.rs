@@ -184,7 +184,6 @@ impl Zms {
             registry_away: inner.router.away_since(),
             subscriptions: inner.subscriptions.health(),
             closed: inner.subscriptions.is_closed(),
-            dropped: Vec::new(),
             silent: SilentCluster::group(inner.producers.unanswered()),
             refused_downgrades: inner.router.refused_downgrades(),
             stale: inner

@@ -23,10 +23,6 @@ pub struct ZmsHealth {
     /// Whether the handle is closing or closed. JSON omits `false`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub closed: bool,
-    /// Always empty, because a dropped [`Subscription`](crate::Subscription) keeps running.
-    #[doc(hidden)]
-    #[serde(serialize_with = "serialize::texts", skip_serializing_if = "Vec::is_empty")]
-    pub dropped: Vec<GroupName>,
     /// Topics that cannot be sent to, because no client can be opened for their cluster.
     pub unusable: Vec<UnusableTopic>,
     /// A message for each cluster whose entry has lost its `security.protocol` without a current backup. This process keeps

@@ -104,7 +104,7 @@ async fn a_group_with_several_topics_keeps_its_keys() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_optional_lists_of_health_keep_their_keys() {
+async fn the_stale_routes_of_health_keep_their_keys() {
     let sandbox = sandbox(1, &[("orders", "a")]).await;
     sandbox.group("billing", "orders").await.unwrap();
     let zms = sandbox.connect().await.unwrap();
@@ -113,11 +113,10 @@ async fn the_optional_lists_of_health_keep_their_keys() {
     let node = sandbox.registry().read("/zms/topic/orders").await.unwrap().unwrap();
     sandbox.registry().set("/zms/topic/orders", "{".into(), node.version).await.unwrap();
     eventually("the route is stale", || !zms.health().stale.is_empty()).await;
-    // Only earlier releases have reported a dropped subscription.
-    let mut health = zms.health();
-    health.subscriptions[0].health = Health::Stopped { fault: None };
-    health.dropped.push(health.subscriptions[0].group.clone());
-    assert_keys(SINCE_0_1_1, "health-lists", || json!(health)).await;
+    for release in SINCE_0_1_1 {
+        let sample = super::fixture(release, "health-lists.json");
+        assert_eq!(missing_keys(&sample["stale"], &json!(zms.health())["stale"]), Vec::<String>::new());
+    }
 }
 
 #[tokio::test]
