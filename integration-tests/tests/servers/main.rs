@@ -10,6 +10,7 @@ mod error_codes;
 mod errors;
 mod failed_sends;
 mod fenced_brokers;
+mod fenced_source;
 mod from_slow_targets;
 mod harness;
 mod producer;

@@ -83,6 +83,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     let joining = unassigned_since.filter(|_| has_run).map(|since| Cause::Joining { since });
     let outage = context.registry.as_ref().and_then(|probe| (probe.away_since)());
     let stale = context.registry.as_ref().and_then(|probe| (probe.stale_reason)());
+    let stale = stale.or_else(|| assigned.as_ref()?.fence_problem.lock().clone());
     let stalled = seen.0.elapsed() >= STALL_TIMEOUT;
     let settings = context.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
     let dead_letter_topic = context.view().dead_letter_topic.clone();

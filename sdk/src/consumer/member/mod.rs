@@ -14,11 +14,11 @@ pub(crate) mod manual_assign;
 mod metadata;
 mod pacing;
 mod release_duties;
-mod retry_topic_check;
 mod seek;
 pub(crate) mod start_offset_lookup;
 mod stored_offsets;
 mod temporary_member;
+mod topic_settings_check;
 
 use std::{
     sync::Arc,
@@ -41,9 +41,9 @@ use self::{
     connect::OpenedClient,
     idle_workers::IdleWorkers,
     pacing::{Pacing, URGENT_WAIT},
-    retry_topic_check::RetryTopicCheck,
     start_offset_lookup::{LookupClientFactory, StartOffsetLookup},
     stored_offsets::StoredOffsets,
+    topic_settings_check::TopicSettingsCheck,
 };
 use super::{
     control::seek_queue::SeekRequest,
@@ -121,7 +121,7 @@ pub(crate) struct Member {
     gate: BarrierGate,
     added_partitions: AddedPartitions,
     assignment_check: AssignmentCheck,
-    retry_topic_check: RetryTopicCheck,
+    settings_check: TopicSettingsCheck,
 }
 
 impl Member {
@@ -161,7 +161,7 @@ impl Member {
             gate: BarrierGate::new(now),
             added_partitions: AddedPartitions::default(),
             assignment_check: AssignmentCheck::new(now),
-            retry_topic_check: RetryTopicCheck::new(now),
+            settings_check: TopicSettingsCheck::new(now),
         }
     }
 
@@ -227,8 +227,8 @@ impl Member {
             if self.added_partitions.poll(&mut *self.client) {
                 self.assignment_check.expedite();
             }
-            if let Some(store) = self.pool.retry_store().filter(|_| self.target.placement.handled) {
-                self.retry_topic_check.poll(&self.assigned, &self.lookup_clients, store);
+            if self.target.placement.handled {
+                self.settings_check.poll(&self.assigned, &self.lookup_clients, self.pool.retry_store());
             }
         }
         Ok(())

@@ -129,6 +129,8 @@ pub(crate) struct AssignedPartitions {
     pub(crate) stored_offsets_problem: Mutex<Option<Cause>>,
     /// Set while partitions of the topic have no owner in the group, or while that cannot be checked.
     pub(crate) assignment_problem: Mutex<Option<Cause>>,
+    /// Set while a client without a registry reads a topic that a migration has fenced.
+    pub(crate) fence_problem: Mutex<Option<String>>,
     /// The deadline of each partition's latest assignment.
     owned_until: Mutex<BTreeMap<i32, Option<Arc<OwnershipDeadline>>>>,
     /// How long a revocation waits for running handlers.
@@ -240,6 +242,7 @@ impl AssignedPartitions {
             has_stored_offsets: false,
             stored_offsets_problem: Mutex::default(),
             assignment_problem: Mutex::default(),
+            fence_problem: Mutex::default(),
             owned_until: Mutex::default(),
             drain_limit,
             poll_loop: Mutex::default(),

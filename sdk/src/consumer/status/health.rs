@@ -121,9 +121,10 @@ pub enum Cause {
         reason: String,
     },
     /// The entry of the group or its cluster is missing or invalid. The subscription keeps its last route, and misses
-    /// new messages if the topic changes its cluster.
+    /// new messages if the topic changes its cluster. Or the subscription has no registry, and a migration has
+    /// fenced the topic that it reads.
     StaleRoute {
-        /// The fault in the registry.
+        /// The fault in the registry, or the fence and its remedy.
         reason: String,
     },
     /// Partitions are paused because the [assignment callback](crate::Subscriber::on_assignment) has failed for them, or has
