@@ -18,7 +18,10 @@ use zms_integration_tests::{
     services::Shared,
     wait::{TIMEOUT, await_some, await_that, block_on},
 };
-use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, Subscriber, Subscription, Zms, consumer::Exhausted};
+use zms_sdk::{
+    Delivery, Message, Outcome, RetryPolicy, Subscriber, Subscription, Zms, consumer::Exhausted,
+    status::Health,
+};
 
 fn connect_directly() -> Zms {
     block_on(Zms::builder().kafka(Shared::get().a().bootstrap()).connect()).unwrap()
@@ -161,6 +164,7 @@ fn a_service_with_retries_is_not_ready_before_its_retry_topic() {
     let fixture = deployment("");
     fixture.done("group add $T --topic $T --retries");
     let (service, _) = subscribe_directly(&fixture, |subscriber| subscriber);
+    await_that("it reads the retry topic too", || service.health() == Health::Healthy);
     let plan = fixture.migrate("--accept-restarts --plan -o json").expect(5).json();
     assert_contains(check(&plan, "block", "without a registry")["remedy"].as_str().unwrap(), "ZMS_ZK");
     block_on(service.shutdown(TIMEOUT)).unwrap();
