@@ -103,7 +103,7 @@ def test_an_error_is_permanent_by_its_causes_and_not_by_its_context(client):
     assert seen == [0, 1, 2, 2, 3]
 
 
-@pytest.mark.parametrize("returns", ["send", "sends", "batch"])
+@pytest.mark.parametrize("returns", ["send", "sends", "batch", "nested"])
 def test_a_returned_send_decides_the_outcome(sandbox, client, returns):
     sandbox.add_topic("invoices", 1, "b")
     client.send_batch("orders", numbered(range(4)))
@@ -115,6 +115,8 @@ def test_a_returned_send_decides_the_outcome(sandbox, client, returns):
         topic, value = sends[delivery.offset]
         if returns == "batch":
             return client.send_batch(topic, [value])
+        if returns == "nested":
+            return {topic: [client.send_batch(topic, [value])]}
         return client.send(topic, value) if returns == "send" else [client.send(topic, value)]
 
     client.subscribe("billing", forward, attempts=2, exhausted="skip", **SOON)

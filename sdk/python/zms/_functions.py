@@ -3,7 +3,8 @@
 import asyncio
 import inspect
 from annotationlib import Format
-from collections.abc import Callable, Sequence
+from collections import deque
+from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import copy_context
@@ -71,6 +72,8 @@ def check_result(result: object) -> None:
     """Raises `NotRun` for a result that is the function's unfinished work, as from a decorated generator."""
     if isinstance(result, GeneratorType | AsyncGeneratorType):
         raise NotRun("the function has returned a generator, whose body would never run")
+    if isinstance(result, map):
+        raise NotRun("the function has returned a map, whose calls would never run; return a list")
     if inspect.isawaitable(result):
         if isinstance(result, CoroutineType):
             result.close()
@@ -124,8 +127,17 @@ async def _settle_async(result: object) -> None:
             _check_item(item)
 
 
-def _items(result: object) -> Sequence[object]:
-    return result if isinstance(result, list | tuple) else [result]
+def _items(result: object) -> list[object]:
+    """Returns the values in `result`, and in the built-in collections that it contains, in their order."""
+    items, waiting, seen = [], [result], set()
+    while waiting:
+        current = waiting.pop()
+        if not isinstance(current, list | tuple | set | frozenset | deque | dict):
+            items.append(current)
+        elif id(current) not in seen:
+            seen.add(id(current))
+            waiting += reversed([*current, *current.values()] if isinstance(current, dict) else [*current])
+    return items
 
 
 def _check_item(item: object) -> None:
