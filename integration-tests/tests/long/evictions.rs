@@ -1,6 +1,12 @@
 //! Members that lose their coordinator for longer than a session.
 
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::SeqCst},
+    },
+    time::Duration,
+};
 
 use zms_integration_tests::{
     kafka::{PlainRecord, write_records},
@@ -9,10 +15,59 @@ use zms_integration_tests::{
     services::Shared,
     wait::{TIMEOUT, await_that, block_on, eventually_within},
 };
-use zms_sdk::Zms;
+use zms_sdk::{Subscription, Zms};
 
 /// The brokers' session for the group protocol `consumer`, and librdkafka's default for the classic one.
 const SESSION: Duration = Duration::from_secs(45);
+
+const NOT_COORDINATOR: i64 = 16;
+
+/// Returns a member behind a proxy, whose calls for both partitions of a new topic have begun and do not end.
+fn busy_member(properties: &[(&str, &str)]) -> (String, RewritingProxy, Subscription) {
+    let (cluster, name, calls) = (Shared::get().a(), Shared::unique("orders"), Recorder::new());
+    cluster.create_topic(&name, 2).unwrap();
+    (0..2).for_each(|partition| write_records(cluster, &name, partition, &[PlainRecord::text("k", "order")]));
+    let proxy = RewritingProxy::start(&cluster.direct_bootstrap()).unwrap();
+    calls.hold_all();
+    let member = subscribe(&proxy.proxy().address(), &name, properties, &calls);
+    block_on(calls.at_least(2));
+    (name, proxy, member)
+}
+
+fn subscribe(address: &str, name: &str, properties: &[(&str, &str)], calls: &Recorder) -> Subscription {
+    let zms = block_on(Zms::builder().kafka(address).connect()).unwrap();
+    let subscriber = zms.subscribe(name).topics([name]).workers(2);
+    block_on(calls.attach(properties.iter().fold(subscriber, |it, (name, value)| it.property(*name, *value))))
+}
+
+fn await_loss(member: &Subscription) {
+    block_on(eventually_within(SESSION, "the partitions are lost", || member.inspect().counts.losses > 0));
+}
+
+#[test]
+fn heartbeats_with_an_error_do_not_keep_a_member_with_the_consumer_protocol_working() {
+    let (_, proxy, member) = busy_member(&[("group.protocol", "consumer")]);
+    let fields = ["ConsumerGroupHeartbeat.ErrorCode", "OffsetCommit.Topics.Partitions.ErrorCode"];
+    let _errors = fields.map(|field| proxy.set(field, NOT_COORDINATOR));
+    await_loss(&member);
+}
+
+#[test]
+fn a_member_that_is_cut_off_in_a_rebalance_gives_up_its_partitions() {
+    let (name, proxy, member) = busy_member(&[]);
+    let is_joining = Arc::new(AtomicBool::new(false));
+    let seen = Arc::clone(&is_joining);
+    // The API key of `JoinGroup` follows the length of its frame.
+    proxy
+        .proxy()
+        .before_requests(move |request| _ = seen.fetch_or(request.get(4..6) == Some(&[0, 11]), SeqCst));
+    // The responses say that the join must be repeated, so the member never leaves the rebalance.
+    let _errors = proxy.set("JoinGroup.ErrorCode", NOT_COORDINATOR);
+    let _second = subscribe(&Shared::get().a().bootstrap(), &name, &[], &Recorder::new());
+    await_that("the member joins", || is_joining.load(SeqCst));
+    proxy.proxy().hang().unwrap();
+    await_loss(&member);
+}
 
 fn gives_up_its_partition_within_the_session(properties: &[(&str, &str)]) {
     let (cluster, name, calls) = (Shared::get().a(), Shared::unique("orders"), Recorder::new());

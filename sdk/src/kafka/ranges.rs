@@ -26,12 +26,18 @@ const REBOOTSTRAP_TRIGGER: &str = "metadata.recovery.rebootstrap.trigger.ms";
 const MAX_IDLE: &str = "connections.max.idle.ms";
 /// Unless it is set, the metadata's maximum age is this many refresh intervals.
 const REFRESHES_PER_AGE: i64 = 3;
+const REFRESH_INTERVAL: &str = "topic.metadata.refresh.interval.ms";
+/// With a millisecond, metadata expires before a consumer can use it.
+const MIN_REFRESH_INTERVAL_MS: i64 = 100;
 /// Kafka's recommendation. With rarer heartbeats, a single late one ends the session.
 const HEARTBEATS_PER_SESSION: i64 = 3;
 
 /// Limits the times of any client.
 pub(super) fn fit_times(settings: &mut ClientSettings) {
-    let refresh = number(settings, "topic.metadata.refresh.interval.ms").filter(|ms| *ms > 0);
+    if number(settings, REFRESH_INTERVAL).is_some_and(|ms| (1..MIN_REFRESH_INTERVAL_MS).contains(&ms)) {
+        settings.put(REFRESH_INTERVAL, &MIN_REFRESH_INTERVAL_MS.to_string());
+    }
+    let refresh = number(settings, REFRESH_INTERVAL).filter(|ms| *ms > 0);
     if let Some(refresh) = refresh.filter(|_| settings.get(METADATA_AGE).is_none()) {
         settings.put(METADATA_AGE, &(refresh * REFRESHES_PER_AGE).to_string());
     }

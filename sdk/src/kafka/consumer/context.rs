@@ -6,6 +6,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
+    time::Instant,
 };
 
 use parking_lot::Mutex;
@@ -186,6 +187,10 @@ impl ThrottleHandler for ConsumerContext {
 impl RebalanceHandler for ConsumerContext {
     fn rebalance(&self, consumer: &Consumer<Self>, event: Rebalance, list: &mut TopicPartitionList) {
         self.refuse_other_topics(event, list);
+        if let Some(session) = &self.session {
+            // A revocation takes the response to the commit in flight.
+            session.on_coordinator_active(Instant::now());
+        }
         let partitions: Vec<i32> = ffi::entries(list).iter().map(|entry| entry.partition).collect();
         let done = if event == Rebalance::Assign {
             if let Some(session) = &self.session {

@@ -17,6 +17,7 @@ mod partition;
 mod poll_waker;
 mod prefetch;
 pub(super) mod probe;
+mod rebalance_watch;
 mod records;
 mod seek;
 mod session;
@@ -41,6 +42,7 @@ use self::{
     error_backlog::ErrorBacklog,
     leave_group::leave,
     poll_waker::PollWaker,
+    rebalance_watch::RebalanceWatch,
     records::next_records,
     session::{PLACEHOLDER_TOPIC, SessionStep},
     topic_id::TopicIdMonitor,
@@ -75,6 +77,7 @@ pub(super) struct KafkaConsumer {
     topic_id: TopicIdMonitor,
     assignment_query: AssignmentQuery,
     empty_assignment: EmptyAssignment,
+    rebalance_watch: RebalanceWatch,
     native: Native,
     topic: String,
     monitor: Arc<ConnectionMonitor>,
@@ -127,6 +130,7 @@ impl KafkaConsumer {
             topic_id: TopicIdMonitor::default(),
             assignment_query: AssignmentQuery::new(spec.group.to_string()),
             empty_assignment: EmptyAssignment::default(),
+            rebalance_watch: RebalanceWatch::new(spec.group.to_string()),
             native: Native(Some(native)),
             topic,
             monitor,
@@ -164,13 +168,16 @@ impl KafkaConsumer {
 
     /// Starts a rebalance if the [session](session) is about to expire. The poll that began at `polled_at` must
     /// have served all events.
-    fn rejoin_before_expiry(&self, polled_at: Instant) -> Result<(), EngineError> {
+    fn rejoin_before_expiry(&mut self, polled_at: Instant) -> Result<(), EngineError> {
         let context = self.native.context();
         let has_partitions = context.has_partitions.load(Ordering::Relaxed);
-        let Some(session) = context.session.as_ref().filter(|it| it.on_idle_poll(polled_at, has_partitions))
-        else {
+        let Some(session) = &context.session else { return Ok(()) };
+        if has_partitions {
+            self.rebalance_watch.poll(&self.native, session);
+        }
+        if !session.on_idle_poll(polled_at, has_partitions) {
             return Ok(());
-        };
+        }
         context.log.warn("session", "the group's coordinator does not respond; giving up the partitions");
         context.give_up_partitions(&self.native, session);
         let subscribe =
@@ -178,11 +185,11 @@ impl KafkaConsumer {
         if session.broker_assigns {
             // The member keeps its id, and joins with it again.
             self.native.unsubscribe();
-        } else if ffi::is_member(self.native.client()) {
+        } else if session.is_expired() && ffi::is_member(self.native.client()) {
             // Unsubscribing would leave the group, and forget the id too.
             subscribe(PLACEHOLDER_TOPIC)?;
         } else {
-            // librdkafka has forgotten the id already, and rejoins by itself.
+            // librdkafka is joining already, or has forgotten the id and rejoins by itself.
             return Ok(());
         }
         subscribe(&self.topic)
@@ -359,11 +366,23 @@ impl ConsumerClient for KafkaConsumer {
     fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
         let offsets = self.control().commit_list(offsets)?;
         self.native.commits().begin(self.native.client(), offsets);
+        if let Some(session) = &self.native.context().session {
+            session.on_commit(Instant::now());
+        }
         Ok(())
     }
 
     fn poll_commit(&mut self) -> Option<Result<(), EngineError>> {
-        self.native.commits().poll(self.native.client()).map(|response| commit_result(&self.topic, response))
+        let result = commit_result(&self.topic, self.native.commits().poll(self.native.client())?);
+        // The errors of a broker that is not the coordinator have the kind `Other`.
+        let is_unprocessed =
+            |error: &EngineError| matches!(error.kind, FailureKind::Unreachable | FailureKind::Other);
+        if let Some(session) = &self.native.context().session
+            && !result.as_ref().is_err_and(is_unprocessed)
+        {
+            session.on_coordinator_active(Instant::now());
+        }
+        Some(result)
     }
 
     fn close(self: Box<Self>) {

@@ -1,9 +1,9 @@
 //! Tracks a member's session, and keeps its id through an outage that outlasts the session.
 //!
 //! The coordinator evicts a member a session after its last heartbeat, and librdkafka leaves the group if it is
-//! not polled. The earlier of these times is the [`OwnershipDeadline`], after which no call starts. A member
-//! that has passed it in a rebalance continues with its next assignment. Any other gives up its partitions.
-//! librdkafka would not do that with `group.protocol=consumer`, for which it has no timer.
+//! not polled. The earlier of these times is the [`OwnershipDeadline`], after which no call starts, and the
+//! member gives up its partitions. librdkafka would not do that during a rebalance, nor with
+//! `group.protocol=consumer`, for which it has no timer.
 //!
 //! A coordinator that restarts gives every stored member a new session. With the classic protocol, librdkafka
 //! forgets its member id when its own session timer expires, and joins as a new member. The rebalance then
@@ -36,6 +36,9 @@ pub(super) const PLACEHOLDER_TOPIC: &str = "zms-probe";
 /// The pause between two requests for metadata.
 const METADATA_INTERVAL: Duration = Duration::from_secs(1);
 
+/// An idle member commits this often, so it was in touch with its coordinator this long before a commit.
+const COMMIT_GAP: Duration = Duration::from_secs(20);
+
 /// Follows a member's requests, and its way back into the group after an expiry.
 pub(super) struct Session {
     /// The member has `group.protocol=consumer`.
@@ -53,6 +56,11 @@ struct State {
     timer: Timer,
     /// When the member sent the last request that has restarted its session.
     confirmed_at: Option<Instant>,
+    /// When the coordinator last processed a commit.
+    committed_at: Option<Instant>,
+    /// Set while a commit has no such response. A broker that is not the coordinator also responds to
+    /// heartbeats, with an error that only librdkafka sees, so later ones prove nothing.
+    doubted_after: Option<Instant>,
     /// When the last poll began that has left no event, and so no revocation, unserved.
     polled_at: Option<Instant>,
     /// The broker that has last responded to a request for the coordinator.
@@ -116,6 +124,40 @@ impl Session {
         self.state.lock().confirmed_at
     }
 
+    /// Returns when the session was last confirmed, if a member with a session is waiting for a rebalance.
+    pub(super) fn confirmed_before_rebalance(&self) -> Option<Instant> {
+        let state = self.state.lock();
+        state.confirmed_at.filter(|_| matches!(state.timer, Timer::Rebalancing))
+    }
+
+    /// Records that the group was still waiting for its members at `requested_at`.
+    pub(super) fn on_rebalance_confirmed(&self, requested_at: Instant) {
+        let mut state = self.state.lock();
+        if matches!(state.timer, Timer::Rebalancing) && !self.is_late(&state, requested_at) {
+            state.confirmed_at = state.confirmed_at.max(Some(requested_at));
+            self.publish_deadline(&state);
+        }
+    }
+
+    /// Records the start of a commit. With the classic protocol, librdkafka's own timer ignores failed heartbeats.
+    pub(super) fn on_commit(&self, now: Instant) {
+        let mut state = self.state.lock();
+        if self.broker_assigns && state.doubted_after.is_none() {
+            state.doubted_after = state.committed_at.max(now.checked_sub(COMMIT_GAP));
+        }
+    }
+
+    /// Records that the coordinator has processed a commit, or has changed the assignment.
+    pub(super) fn on_coordinator_active(&self, now: Instant) {
+        let mut state = self.state.lock();
+        (state.committed_at, state.doubted_after) = (Some(now), None);
+        self.publish_deadline(&state);
+    }
+
+    pub(super) fn is_expired(&self) -> bool {
+        matches!(self.state.lock().timer, Timer::Expired { .. })
+    }
+
     pub(super) fn coordinator(&self) -> Option<i32> {
         self.state.lock().coordinator
     }
@@ -125,7 +167,10 @@ impl Session {
     pub(super) fn on_idle_poll(&self, now: Instant, has_partitions: bool) -> bool {
         let mut state = self.state.lock();
         state.polled_at = Some(now);
-        let expires = matches!(state.timer, Timer::Joined) && self.is_late(&state, now);
+        let is_joined = matches!(state.timer, Timer::Joined);
+        // While it is joining, the member holds the partitions that a cooperative assignor has left it.
+        let has_session = is_joined || (has_partitions && state.confirmed_at.is_some());
+        let expires = has_session && self.is_late(&state, now);
         // Without partitions, a rejoin only keeps the id. After a freeze it would race with librdkafka's timer,
         // and librdkafka aborts if the subscription changes while it joins without an id. With partitions it
         // first waits for their revocation, and so for the next poll.
@@ -133,10 +178,10 @@ impl Session {
             && state.confirmed_at.is_some_and(|at| now < at + (self.limit + self.timeout) / 2);
         let must_rejoin = expires && (has_partitions || can_keep_id);
         if expires {
-            let requests_metadata = must_rejoin && !self.broker_assigns;
+            let requests_metadata = must_rejoin && is_joined && !self.broker_assigns;
             state.timer =
                 if requests_metadata { Timer::Expired { last_metadata: now } } else { Timer::Rebalancing };
-            state.confirmed_at = None;
+            (state.confirmed_at, state.doubted_after) = (None, None);
         }
         self.publish_deadline(&state);
         must_rejoin
@@ -191,7 +236,7 @@ impl Session {
             (_, Timer::Joined) if self.is_late(&state, requested_at) => {}
             // A member that joins with the consumer protocol has no partitions yet.
             (_, Timer::Joined) | (ApiKey::CONSUMER_GROUP_HEARTBEAT, _) => {
-                self.confirm(&mut state, requested_at)
+                self.confirm(&mut state, requested_at);
             }
             _ => {}
         }
@@ -210,11 +255,16 @@ impl Session {
     }
 
     fn is_late(&self, state: &State, time: Instant) -> bool {
-        state.confirmed_at.is_none_or(|confirmed_at| time >= confirmed_at + self.limit)
+        self.session_end(state).is_none_or(|end| time >= end)
+    }
+
+    fn session_end(&self, state: &State) -> Option<Instant> {
+        let confirmed_at = state.confirmed_at?;
+        Some(state.doubted_after.map_or(confirmed_at, |doubted| doubted.min(confirmed_at)) + self.limit)
     }
 
     fn publish_deadline(&self, state: &State) {
-        let session_end = state.confirmed_at.map(|at| at + self.limit);
+        let session_end = self.session_end(state);
         let poll_due = state.polled_at.map(|at| at + self.max_poll_interval);
         self.deadline.set(session_end.zip(poll_due).map(|(session_end, poll_due)| session_end.min(poll_due)));
     }
@@ -312,15 +362,27 @@ mod tests {
     }
 
     #[test]
-    fn a_long_rebalance_holds_calls_back_until_it_has_succeeded() {
+    fn a_long_rebalance_keeps_the_session_only_while_the_coordinator_confirms_it() {
         let (session, at) = joined(false);
-        let later = at + LIMIT * 2;
         session.on_request(ApiKey::JOIN_GROUP);
-        assert!(!session.on_idle_poll(later, true), "the member keeps its partitions");
-        session.on_group_response(ApiKey::SYNC_GROUP, later);
-        assert!(session.deadline.has_passed(later));
-        session.on_request(ApiKey::HEARTBEAT);
-        assert!(!session.deadline.has_passed(later));
+        session.on_rebalance_confirmed(at + LIMIT / 2);
+        assert!(!session.on_idle_poll(at + LIMIT, true) && !session.deadline.has_passed(at + LIMIT));
+        assert!(session.on_idle_poll(at + LIMIT * 2, true), "the member gives up its partitions");
+        assert!(!session.on_idle_poll(at + LIMIT * 2, true) && !session.is_expired());
+    }
+
+    #[test]
+    fn heartbeats_prove_nothing_while_a_commit_fails() {
+        for recovers in [false, true] {
+            let (session, at) = joined(true);
+            session.on_coordinator_active(at);
+            session.on_commit(at + LIMIT / 4);
+            session.on_group_response(ApiKey::CONSUMER_GROUP_HEARTBEAT, at + LIMIT / 2);
+            if recovers {
+                session.on_coordinator_active(at + LIMIT / 2);
+            }
+            assert_eq!(session.on_idle_poll(at + LIMIT, true), !recovers);
+        }
     }
 
     #[test]

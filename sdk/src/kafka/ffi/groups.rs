@@ -66,6 +66,22 @@ pub(crate) fn describe_stable_group(
     })
 }
 
+/// Asks the broker `coordinator` whether a classic group is waiting for its members.
+pub(crate) fn is_rebalancing(
+    client: &Client<impl ClientContext>,
+    coordinator: i32,
+    group: &str,
+    timeout: Duration,
+) -> Result<bool, ErrorCode> {
+    use sys::rd_kafka_consumer_group_state_t::RD_KAFKA_CONSUMER_GROUP_STATE_PREPARING_REBALANCE as PREPARING;
+    let options = Options::new(client, DESCRIBE, timeout);
+    options.set_broker(Some(coordinator))?;
+    // SAFETY: as in `describe_stable_group`.
+    request_description(client, group, &options, timeout, |group| unsafe {
+        sys::rd_kafka_ConsumerGroupDescription_state(group) == PREPARING
+    })
+}
+
 /// Passes a group's description to `read`. Returns the default value for a missing group.
 pub(super) fn with_description<T: Default>(
     client: &Client<impl ClientContext>,

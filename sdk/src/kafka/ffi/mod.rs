@@ -134,7 +134,9 @@ pub(super) use self::{
     fence_acls::FenceAcl,
     fetch_gate::FetchGate,
     group_offsets::{alter_group_offsets, fetch_group_offsets},
-    groups::{describe_group, describe_protocol, describe_stable_group, has_member_epoch, is_member},
+    groups::{
+        describe_group, describe_protocol, describe_stable_group, has_member_epoch, is_member, is_rebalancing,
+    },
     handle::Client,
     interceptor::{ApiKey, EarlyReport, Interceptor, Response},
     inventory::{group_names, inspect_group, protocol_types},
