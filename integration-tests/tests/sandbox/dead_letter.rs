@@ -241,7 +241,7 @@ async fn a_handlers_send_is_permanent_only_if_its_message_is_the_cause() {
     for (error, handled) in [(BrokerError::TopicDenied, 2), (BrokerError::MessageTooLarge, 3)] {
         let failures = counts(&billing).failures;
         sandbox.cluster("b").unwrap().fail_requests(Api::Produce, &[error; 4]);
-        zms.send("orders", Message::new("10")).await.unwrap();
+        zms.send("orders", Message::new("2000")).await.unwrap();
         eventually("it is handled", || counts(&billing).handled == handled).await;
         assert!(counts(&billing).failures > failures, "{error:?}");
         assert_eq!(counts(&billing).dead_lettered, 1, "{error:?}");

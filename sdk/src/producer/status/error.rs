@@ -11,12 +11,7 @@ use zms_core::{
     producer::pool::Cause as FullCause,
 };
 
-use crate::{
-    engine::{FailureKind, OversizedBatch},
-    message::Message,
-    routing::ResolveError,
-    util::permanence,
-};
+use crate::{engine::FailureKind, message::Message, routing::ResolveError, util::permanence};
 
 /// The error of a send that did not end with a [`Receipt`](crate::Receipt).
 ///
@@ -293,18 +288,15 @@ impl SendError {
         }
     }
 
-    /// Returns whether the message itself is the cause, so that it would fail again: it is too large, cannot be
-    /// serialized, is invalid, or needs a feature that the cluster lacks. A handler that returns such an error is
-    /// treated as if it had returned a [`PermanentError`](crate::consumer::PermanentError).
+    /// Returns whether the message itself is the cause, so that it would fail again: it exceeds the producer's
+    /// size limit, cannot be serialized, is invalid, or needs a feature that the cluster lacks. A handler that
+    /// returns such an error is treated as if it had returned a [`PermanentError`](crate::consumer::PermanentError).
     ///
-    /// A failure that an operator can fix, such as a missing right or topic, is not permanent.
+    /// A failure that an operator can fix, such as a missing right or topic, is not permanent. That includes
+    /// a message that a broker calls too large, because a write fence gives that error for every message.
     pub fn is_permanent(&self) -> bool {
         match self {
             Self::TooLarge { .. } | Self::NotWritten { .. } => true,
-            // A write fence calls every message too large, and a small one may have failed with its batch.
-            Self::NotSent { kind: FailureKind::TooLarge, message, .. } => {
-                message.0.as_ref().is_none_or(|message| message.size() >= OversizedBatch::MIN_SIZE)
-            }
             Self::NotSent { kind, .. } => matches!(kind, FailureKind::Rejected | FailureKind::Unsupported),
             _ => false,
         }
