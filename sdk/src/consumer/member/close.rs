@@ -9,7 +9,11 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use tracing::warn;
 
 use super::{Member, REQUEST_TIMEOUT};
-use crate::{consumer::worker::pool::Pool, engine::FailureKind, util::thread::spawn_detached};
+use crate::{
+    consumer::{options::client_spec::property, worker::pool::Pool},
+    engine::FailureKind,
+    util::thread::spawn_detached,
+};
 
 /// How long a replacement client waits for its predecessor to close before it joins. Until the old member has left, the
 /// two would share the partitions.
@@ -51,8 +55,10 @@ impl ClosingClients {
         let is_unreachable =
             member.failure().is_some_and(|(error, _)| error.kind == FailureKind::Unreachable);
         let has_responded = member.commits.is_final_acknowledged();
+        // The successor of a static member takes its partitions without asking.
+        let is_static = property(&member.lookup_clients.spec, "group.instance.id").is_some();
         let (client, pool) = member.into_parts();
-        let keeps_partitions = stuck_calls == StuckCalls::Await && release.has_calls();
+        let keeps_partitions = stuck_calls == StuckCalls::Await && !is_static && release.has_calls();
         let (closed, ended) = bounded(1);
         let spawned = spawn_detached("zms-closing", move || {
             // A frozen cluster causes no error for a minute.
