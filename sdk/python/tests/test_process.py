@@ -73,6 +73,24 @@ def test_sigterm_closes_an_async_client():
     assert run(script, signal.SIGTERM) == (143, ["stored", "0"])
 
 
+def test_an_exit_hook_can_send_or_gets_an_error():
+    before = """
+import atexit
+def send_late():
+    try:
+        client.send("orders", b"")
+    except zms.ZmsError:
+        print("refused")
+atexit.register(send_late)
+"""
+    script = """
+        atexit.register(lambda: client.send_with("orders", b"", lambda it, _: print("stored", it.offset)))
+        sandbox = deploy()
+        client = sandbox.connect()
+    """
+    assert run(script, before=before) == (0, ["stored", "0", "refused"])
+
+
 def test_the_exit_waits_for_busy_handlers():
     script = """
         client = deploy().connect()

@@ -74,6 +74,9 @@ class Client:
                 sending._cancel()
                 admission._cancel()
                 raise
+        if _process.has_closed_at_exit:
+            # Nothing else would report the failure.
+            sending.result()
         return sending
 
     def send_with(

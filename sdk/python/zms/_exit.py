@@ -21,6 +21,7 @@ from zms._options import SHUTDOWN_TIMEOUT
 _UNWIND_TIMEOUT = 30.0
 
 _exit_at_once = os._exit
+_importing_process = os.getpid()
 _has_hooks = False
 _is_terminating = False
 
@@ -39,9 +40,10 @@ def prepare_process() -> None:
 
 def _install_hooks(wraps_os_exit: bool) -> None:
     global _exit_at_once, _has_hooks
-    # A child of `multiprocessing` may have lost its parent's hooks.
-    atexit.unregister(_finish)
-    atexit.register(_finish)
+    if os.getpid() != _importing_process:
+        # A child of `multiprocessing` may have lost its parent's hooks.
+        atexit.unregister(_finish)
+        atexit.register(_finish)
     if wraps_os_exit and not _has_hooks:
         _has_hooks = True
         # The children of Celery, RQ and `multiprocessing` end with this call, and share no other hook.
@@ -76,6 +78,11 @@ def _finish(closes: bool = True) -> None:
     if not _process.dispatchers["callbacks"].catch_up(SHUTDOWN_TIMEOUT):
         logger.error("a callback has not returned at exit")
     _process.dispatchers["logs"].catch_up(1.0)
+    _process.has_closed_at_exit = closes
+
+
+# Hooks run in reverse order, so those that the application registers after the import can still send.
+atexit.register(_finish)
 
 
 def _await(ending: Pending[None], failure: str, timeout: float) -> None:

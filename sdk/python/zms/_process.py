@@ -19,6 +19,8 @@ open_clients: dict[_native.Client, dict[str, _native.Subscription]] = {}
 dispatchers: dict[str, Dispatcher] = {}
 has_greenlets = False
 """Whether gevent had replaced threads when the dispatchers started."""
+has_closed_at_exit = False
+"""Whether the exit hook has closed the clients. The log is no longer delivered then."""
 
 _lock = threading.Lock()
 _process_id: int | None = None
