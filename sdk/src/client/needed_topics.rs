@@ -102,7 +102,7 @@ fn look_up(
         match describe(&topic) {
             Some(Ok(info)) => _ = exists.insert(topic, info.is_some()),
             Some(Err(error)) if error.kind == FailureKind::Denied && has_logged_in => {
-                _ = exists.insert(topic, false)
+                exists.insert(topic, false);
             }
             Some(Err(_)) | None => {}
         }

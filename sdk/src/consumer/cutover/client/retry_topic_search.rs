@@ -40,7 +40,7 @@ impl ClientDriver {
                     match look_up(&*engine, &cluster, &own, &store.topic) {
                         Ok(exists) => _ = store.exists.set(exists),
                         Err(error) => {
-                            debug!(topic = %store.topic, error, "cannot check whether the topic exists")
+                            debug!(topic = %store.topic, error, "cannot check whether the topic exists");
                         }
                     }
                     retry.fail(Instant::now());
