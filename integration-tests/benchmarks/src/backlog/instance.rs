@@ -32,6 +32,8 @@ const WORKER_QUEUE: usize = MEMORY_KIB / 2 / WORKERS;
 pub(super) enum Side {
     /// The SDK with its defaults.
     Ours,
+    /// The same without checksums, to measure their cost.
+    OursUnchecked,
     /// An rdkafka consumer that passes each partition to one of the worker threads. It has the SDK's memory,
     /// and pauses its fetches for 10 ms instead of 1 s when its queue is full.
     Rdkafka,
@@ -43,6 +45,7 @@ impl Side {
     pub(super) fn name(self) -> &'static str {
         match self {
             Self::Ours => "ours",
+            Self::OursUnchecked => "ours-unchecked",
             Self::Rdkafka => "rdkafka",
             Self::RdkafkaTuned => "rdkafka-tuned",
         }
@@ -72,7 +75,7 @@ pub(crate) fn serve(job: &str) -> Result<(), Failure> {
     let shared = Arc::clone(&handler);
     thread::spawn(move || {
         let Err(failure) = match job.side {
-            Side::Ours => ours(&job, shared),
+            Side::Ours | Side::OursUnchecked => ours(&job, shared),
             Side::Rdkafka | Side::RdkafkaTuned => rdkafka(&job, &shared),
         };
         eprintln!("bench: the consumer failed: {failure}");
@@ -88,7 +91,10 @@ pub(crate) fn serve(job: &str) -> Result<(), Failure> {
 fn ours(job: &BacklogJob, handler: Arc<Handler>) -> Result<Infallible, Failure> {
     workloads::runtime()?.block_on(async {
         let zms = Zms::builder().zookeeper(&job.registry).without_snapshot().connect().await?;
-        let subscriber = zms.subscribe(&job.group).workers(WORKERS);
+        let mut subscriber = zms.subscribe(&job.group).workers(WORKERS);
+        if matches!(job.side, Side::OursUnchecked) {
+            subscriber = subscriber.property("check.crcs", "false");
+        }
         let call = move |delivery: Delivery| {
             handler.handle(delivery.partition(), delivery.payload());
             Outcome::Done
