@@ -6,10 +6,13 @@
 use std::time::{Duration, Instant};
 
 use super::{member_fetcher::Member, session::Session};
-use crate::kafka::ffi::{self, BackgroundCalls};
+use crate::kafka::ffi::{self, BackgroundCalls, ErrorCode};
 
-/// The time between two requests, and their timeout. Most rebalances end before the first.
+/// The timeout of a request, and the longest time between two. Most rebalances end before the first.
 const INTERVAL: Duration = Duration::from_secs(3);
+
+/// A short session needs more frequent requests, so that one slow response does not end it.
+const REQUESTS_PER_SESSION: u32 = 4;
 
 /// Asks the coordinator whether the group is still rebalancing, without blocking the member's polls.
 pub(super) struct RebalanceWatch {
@@ -26,12 +29,14 @@ impl RebalanceWatch {
     pub(super) fn poll(&mut self, member: &Member, session: &Session) {
         if let Some(request) = &self.request {
             let Some(response) = request.result(Duration::ZERO) else { return };
-            if response == Ok(true) {
+            // A broker that cannot describe groups is at least connected, and tells no more than that.
+            if matches!(response, Ok(true) | Err(ErrorCode::UNSUPPORTED_FEATURE)) {
                 session.on_rebalance_confirmed(self.requested_at);
             }
             self.request = None;
         }
-        let is_due = |confirmed_at: &Instant| self.requested_at.max(*confirmed_at).elapsed() >= INTERVAL;
+        let interval = INTERVAL.min(session.limit / REQUESTS_PER_SESSION);
+        let is_due = |confirmed_at: &Instant| self.requested_at.max(*confirmed_at).elapsed() >= interval;
         let is_waiting = session.confirmed_before_rebalance().as_ref().is_some_and(is_due);
         let Some(coordinator) = is_waiting.then(|| session.coordinator()).flatten() else { return };
         let (request, group) =

@@ -46,7 +46,7 @@ pub(super) struct Session {
     pub(super) deadline: Arc<OwnershipDeadline>,
     timeout: Duration,
     /// The part of the timeout for which the member relies on its session.
-    limit: Duration,
+    pub(super) limit: Duration,
     max_poll_interval: Duration,
     state: Mutex<State>,
 }
