@@ -300,10 +300,12 @@ async fn settings_that_change_under_load_lose_and_reorder_nothing() {
     let profiles = ["throughput", "durable", "custom", "throughput", "custom", "durable", "latency"];
     let changes = profiles.map(|profile| ("profile", profile)).into_iter().cycle().take(3 * profiles.len());
     let changes: Vec<_> = changes.chain([("linger", "40ms"), ("batchSize", "20000")]).collect();
-    for (name, value) in &changes {
+    for (switches, (name, value)) in (1..).zip(&changes) {
         // This only spreads the changes among the sends. The last quarter follows the last change in any case.
         sleep(Duration::from_millis(50)).await;
         pair.adopt_setting(name, value).await;
+        // The next change would replace this one while the old client is still draining.
+        until(|| pair.producers.stats().switches == switches).await;
     }
     finish.send_replace(true);
     for sender in senders {
