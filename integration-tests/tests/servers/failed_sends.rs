@@ -17,8 +17,7 @@ fn a_missing_right_shows_at_the_start_and_only_a_large_message_becomes_a_dead_le
     let path = password.path().display();
     fixture.done(&format!("cluster set a --force --property sasl.password=${{file:{path}}}"));
     for (topic, right) in [("$T", "All"), ("dlq.$T", "Describe"), ("out.$T", "Describe")] {
-        let limit = if topic == "out.$T" { "2000" } else { "100000" };
-        cluster.create_topic_with(&fixture.expand(topic), 1, &[("max.message.bytes", limit)]).unwrap();
+        cluster.create_topic_with(&fixture.expand(topic), 1, &[]).unwrap();
         allow(&format!("{right} topic {topic}"));
         let node = format!("/zms/topic/{}", fixture.expand(topic));
         fixture.operator.create_nodes(&[(&node, r#"{"schema":1,"cluster":"a"}"#)]);
@@ -29,7 +28,9 @@ fn a_missing_right_shows_at_the_start_and_only_a_large_message_becomes_a_dead_le
     let zms =
         block_on(Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect()).unwrap();
     let (sender, output) = (zms.clone(), fixture.expand("out.$T"));
-    let forward = move |order: Delivery| sender.send_blocking(&output, order.into());
+    // The large message below then exceeds the producer's size limit.
+    let enlarged = |order: &Delivery| Message::new(order.payload().unwrap().repeat(10_000));
+    let forward = move |order: Delivery| sender.send_blocking(&output, enlarged(&order));
     let policy = RetryPolicy::new().attempts(u32::MAX).then(Exhausted::DeadLetter);
     let member = block_on(zms.subscribe(&fixture.topic).retry(policy).handle_blocking(forward)).unwrap();
     await_that("the health names the right", || format!("{:?}", member.health()).contains("lacks Write"));
@@ -43,8 +44,7 @@ fn a_missing_right_shows_at_the_start_and_only_a_large_message_becomes_a_dead_le
     await_that("it is forwarded", || counts().handled == 1);
     assert_eq!(counts().dead_lettered, 0);
 
-    let noise: Vec<_> = std::iter::repeat_with(|| fastrand::u8(..)).take(4_000).collect();
-    block_on(zms.send(&fixture.topic, Message::new(noise))).unwrap();
+    block_on(zms.send(&fixture.topic, Message::new(vec![0; 1_000]))).unwrap();
     await_that("the large one is a dead letter", || counts().dead_lettered == 1);
     block_on(zms.close(TIMEOUT)).unwrap();
 }
