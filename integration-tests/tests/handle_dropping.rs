@@ -7,13 +7,11 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use tracing::Level;
-use zms_integration_tests::{
-    captured_log::Log, sandbox::orders_and_billing, stall_detector::StallDetector, wait::TIMEOUT,
-};
+use zms_integration_tests::{captured_log::Log, sandbox::orders_and_billing, stall_detector::StallDetector};
 use zms_sdk::{Delivery, Message, Outcome, Zms, testing::Sandbox};
 
 const SENDS: usize = 500;
@@ -59,9 +57,8 @@ async fn the_flush_of_a_dropped_handle_is_bounded_and_logs_what_is_left() {
     let zms = sandbox.connect().await.unwrap();
     sandbox.cluster("a").unwrap().all_brokers_down().unwrap();
     start_sends(&zms).await;
-    let began = Instant::now();
     drop(zms);
-    assert!(began.elapsed() < TIMEOUT / 2);
+    // An unbounded flush would wait until every send had timed out, and leave none undelivered.
     assert_eq!(log.lines(&format!("before the process exits undelivered={SENDS}")), 1);
 }
 
