@@ -1,4 +1,4 @@
-//! What a client knows about the owners of its topic's partitions.
+//! The deadline of a member's ownership of its partitions, and the faults in its group's assignment.
 
 use std::{
     sync::atomic::{AtomicU64, Ordering::Relaxed},

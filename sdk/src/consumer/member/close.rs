@@ -33,7 +33,7 @@ struct ClosingClient {
     awaited_until: Option<Instant>,
 }
 
-/// What a closing client does about calls that have not ended at their cancellation.
+/// The action of a closing client when handler calls are still running after their cancellation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum StuckCalls {
     /// It lets go of their partitions, because it has lost them or has waited as long as it may.

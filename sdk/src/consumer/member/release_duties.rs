@@ -1,4 +1,4 @@
-//! What a poll loop still does while it waits for the handler calls of partitions that it releases.
+//! The tasks that a poll loop runs while it waits for the handler calls of revoked partitions.
 
 use std::time::{Instant, SystemTime};
 

@@ -31,7 +31,7 @@ pub(crate) struct MessageRef<'a> {
     lives: PhantomData<&'a sys::rd_kafka_message_t>,
 }
 
-/// What is known of a message's headers. librdkafka parses them on request, and caches only a list that it has
+/// The state of a message's headers. librdkafka parses them on request, and caches only a list that it has
 /// found.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Headers {
