@@ -174,8 +174,11 @@ fn a_service_with_retries_is_not_ready_before_its_retry_topic() {
     fixture.run_job(fixture.source(), "retry.$T", "retry.$T");
     fixture.done("produce retry.$T waiting");
     let migration = fixture.start("");
+    await_that("the topic has cut over", || fixture.run("topic show $T -o json").json()["cluster"] == "b");
     await_that("only the retries are left", || {
-        fixture.plain_group("$T")["detail"].as_str().is_some_and(|it| it.contains("not ready for retry."))
+        let group = fixture.plain_group("$T");
+        assert_ne!(group["state"], "ready", "{group:#}");
+        group["detail"].as_str().is_some_and(|it| it.contains("not ready for retry."))
     });
     fixture.run_job(fixture.source(), "retry.$T", "retry.$T");
     migration.wait().expect(0);

@@ -148,6 +148,12 @@ impl TopicCopy<'_> {
         Ok(self.has_records(unread).await)
     }
 
+    /// Returns whether a group with this name consumes the topic, and has records left.
+    pub(super) async fn has_backlog(self, group: &str) -> Result<bool, String> {
+        let found = self.clusters.group(self.cluster, group).await.map_err(|it| it.reason)?;
+        Ok(consumed_topics(&found).contains(self.topic.as_str()) && self.has_unread(&found).await?)
+    }
+
     /// Returns `None` if the topic does not exist.
     pub(super) async fn describe(self) -> Result<Option<TopicFacts>, String> {
         match self.ask(BrokerQuery::topic(self.cluster)).await? {

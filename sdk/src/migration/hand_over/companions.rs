@@ -3,7 +3,7 @@
 use zms_core::{
     consumer::retry_topic,
     metadata::name::{ClusterName, GroupName, TopicName},
-    migration::hand_over::Progress,
+    migration::hand_over::{PlainGroup, Progress},
 };
 
 use super::{
@@ -72,7 +72,7 @@ impl Inquiry<'_> {
             };
             found.unfinished.extend((!is_finished).then(|| topic.clone()));
         }
-        found.unfinished.extend(self.unfinished_retries(&group.name, to).await?);
+        found.unfinished.extend(self.unfinished_retries(group, to).await?);
         Ok(found)
     }
 
@@ -80,17 +80,26 @@ impl Inquiry<'_> {
     /// group of its own, but is part of the same process.
     async fn unfinished_retries(
         &self,
-        group: &str,
+        group: &PlainGroup,
         to: &ClusterName,
     ) -> Result<Option<TopicName>, MigrationError> {
-        let names = GroupName::new(group).and_then(|group| retry_topic::names_for(&group));
+        let names = GroupName::new(&group.name).and_then(|group| retry_topic::names_for(&group));
         let Ok((topic, reader)) = names else { return Ok(None) };
-        let reader = Inquiry::new(self.shared, &topic).only_group(reader.as_str()).read().await?.pop();
-        let is_finished = reader.is_none_or(|reader| match reader.progress() {
-            Progress::Ready(cluster) => cluster == *to,
-            Progress::Moved => reader.group.runs_on == *to || reader.group.is_dismissed,
-            _ => reader.group.is_dismissed,
-        });
+        // The route comes first, because a migration remembers the readers before it changes the route.
+        let route = store::route(self.shared, &topic).await?;
+        let retries = Inquiry::new(self.shared, &topic).only_group(reader.as_str());
+        let is_finished = match retries.read().await?.pop() {
+            Some(reader) => match reader.progress() {
+                Progress::Ready(cluster) => cluster == *to,
+                Progress::Moved => reader.group.runs_on == *to || reader.group.is_dismissed,
+                _ => reader.group.is_dismissed,
+            },
+            // The retry topic's migration begins only at the cutover of the group's topic.
+            None if route.is_some_and(|it| it.home == group.runs_on) => {
+                retries.on(&group.runs_on).has_backlog(reader.as_str()).await == Ok(false)
+            }
+            None => true,
+        };
         Ok((!is_finished).then_some(topic))
     }
 }
