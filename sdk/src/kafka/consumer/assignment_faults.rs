@@ -5,9 +5,11 @@
 
 use std::{collections::BTreeSet, sync::atomic::Ordering::Relaxed, task::Poll, time::Duration};
 
+use tracing::warn;
+
 use super::member_fetcher::Member;
 use crate::{
-    engine::{AssignmentFaults, EngineError, GroupMember},
+    engine::{AssignmentFaults, EngineError, FailureKind, GroupMember},
     kafka::{
         error::{from_code, kind_of},
         ffi::{self, BackgroundCalls, ErrorCode},
@@ -20,11 +22,12 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) struct AssignmentQuery {
     group: String,
     request: Option<BackgroundCalls<Option<AssignmentFaults>>>,
+    has_warned: bool,
 }
 
 impl AssignmentQuery {
     pub(super) fn new(group: String) -> Self {
-        Self { group, request: None }
+        Self { group, request: None, has_warned: false }
     }
 
     pub(super) fn poll(&mut self, member: &Member) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
@@ -35,10 +38,21 @@ impl AssignmentQuery {
         let Some(response) = request.result(Duration::ZERO) else { return Poll::Pending };
         self.request = None;
         let has_other_topic = member.context().has_other_topic.load(Relaxed);
+        let broker_assigns = member.context().session.as_ref().is_some_and(|it| it.broker_assigns);
         Poll::Ready(match response {
             Ok(faults) => Ok(faults.map(|faults| AssignmentFaults { has_other_topic, ..faults })),
-            // The brokers lack the request, or the group has a topic that this service may not describe.
-            Err(code) if kind_of(code).is_lasting() => Ok(None),
+            // With `group.protocol=consumer` a description needs a right on each topic of the group. Those
+            // brokers compute the assignment themselves, and from their own metadata.
+            Err(code) if broker_assigns && kind_of(code) == FailureKind::Denied => Ok(None),
+            Err(ErrorCode::UNSUPPORTED_FEATURE) => {
+                if !std::mem::replace(&mut self.has_warned, true) {
+                    warn!(
+                        group = self.group,
+                        "these brokers describe no groups, so a partition without an owner goes unnoticed"
+                    );
+                }
+                Ok(None)
+            }
             Err(code) => Err(from_code(code)),
         })
     }
