@@ -13,7 +13,7 @@ use zms_integration_tests::{
     kafka::read_topic,
     recorder::Recorder,
     services::{Broker, KafkaCluster, Quota, Shared},
-    wait::await_that,
+    wait::{await_that, within},
 };
 use zms_sdk::{
     Zms,
@@ -22,8 +22,8 @@ use zms_sdk::{
 
 /// The longest time from the end of a cluster's writes to an acknowledgement by the standby.
 const LIMIT: Duration = Duration::from_secs(15);
-/// Subscriptions get half of it, and would use that whole share if they waited for a dead cluster.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(40);
+/// The timeout of a session and of a close. A close that waits for a dead cluster outlasts the test's patience.
+const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A topic on `a` with the standby `b`, a controller, and a producer that sends 20 messages a second.
 struct Protected {
@@ -166,7 +166,9 @@ fn closes_without_its_source(fault: impl FnOnce(&KafkaCluster)) {
     let topic = Protected::start(&source, "", |deployment| drop(deployment.done("group add $T --topic $T")));
     let (runtime, zms) = topic.connect();
     let handled = Recorder::new();
-    let member = runtime.block_on(handled.attach(zms.subscribe(&topic.deployment.topic)));
+    let session_ms = LONG_TIMEOUT.as_millis().to_string();
+    let subscriber = zms.subscribe(&topic.deployment.topic).property("session.timeout.ms", &session_ms);
+    let member = runtime.block_on(handled.attach(subscriber));
     await_that("messages are handled", || handled.count() > 0);
     topic.await_protection();
     member.pause();
@@ -178,11 +180,7 @@ fn closes_without_its_source(fault: impl FnOnce(&KafkaCluster)) {
     });
     topic.assert_fails_over_after(|| fault(&source));
     await_that("the member is on the standby", || member.inspect().cluster.as_str() == "b");
-
-    let began = Instant::now();
-    runtime.block_on(zms.close(CLOSE_TIMEOUT)).unwrap();
-    println!("the close took {:?}", began.elapsed());
-    assert!(began.elapsed() < CLOSE_TIMEOUT / 4, "{:?}", began.elapsed());
+    runtime.block_on(within("the close ends", zms.close(LONG_TIMEOUT))).unwrap();
 }
 
 #[test]
