@@ -288,13 +288,17 @@ impl ConsumerClient for KafkaConsumer {
         let deadline = deadline(timeout);
         loop {
             let polled_at = Instant::now();
+            let is_idle = self.serve_event(into).inspect_err(|_| self.topic_id.interrupt_all());
+            // In an outage, every poll that empties the event queue can end with an error.
+            if is_idle.as_ref().map_or_else(|_| self.events.len() == 0, |is_idle| *is_idle) {
+                self.rejoin_before_expiry(polled_at)?;
+            }
             // Records that arrive with a rebalance may predate it, so they are left for the next call.
-            if !self.serve_event(into).inspect_err(|_| self.topic_id.interrupt_all())? {
+            if !is_idle? {
                 // The event queue reports only its first event.
                 self.native.context().poll_waker.notify();
                 return Ok(());
             }
-            self.rejoin_before_expiry(polled_at)?;
             if !self.continue_rejoin()? {
                 self.native.context().poll_waker.wait(deadline);
                 return Ok(());
