@@ -9,7 +9,7 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Delivery, Outcome, RetryPolicy, Subscription,
-    consumer::{Batch, Ordering},
+    consumer::{Batch, Ordering, PendingDelivery},
     status::{Health, PauseReason},
 };
 
@@ -121,6 +121,30 @@ async fn a_paused_stream_yields_nothing() {
             assert_eq!(delivery.offset(), offset);
             delivery.ack();
         }
+        sub.shutdown(TIMEOUT).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_chunk_that_began_before_a_pause_waits_for_its_end() {
+    for ordering in ORDERINGS {
+        let (fixture, cluster) = Fixture::new(1);
+        cluster.fill_keys(0, (0..3).map(|n| format!("k{n}")));
+        let (sub, stream) = fixture.subscriber().ordering(ordering).stream().await.unwrap();
+        let mut chunks = stream.chunks(4);
+        await_buffered(&sub, 3).await;
+        assert!(chunks.next().now_or_never().is_none());
+        sub.pause();
+        tokio::time::pause();
+        let waited = tokio::time::timeout(TIMEOUT, chunks.next()).await;
+        tokio::time::resume();
+        assert!(waited.is_err(), "{ordering:?}");
+
+        sub.resume();
+        let chunk = within("a chunk", chunks.next()).await.unwrap();
+        let seen: Vec<_> = chunk.iter().map(|it| (it.offset(), it.attempt())).collect();
+        assert_eq!(seen, [(0, 1), (1, 1), (2, 1)], "{ordering:?}");
+        chunk.into_iter().for_each(PendingDelivery::ack);
         sub.shutdown(TIMEOUT).await.unwrap();
     }
 }

@@ -51,6 +51,10 @@ impl Cancellation {
         self.expiry.cancel();
     }
 
+    pub(crate) fn is_expired(&self) -> bool {
+        self.expiry.is_cancelled()
+    }
+
     pub(crate) fn abort(&self) {
         self.expire();
         self.abort.cancel();

@@ -238,6 +238,10 @@ impl PartitionEpoch {
         self.cancellation.expire();
     }
 
+    pub(crate) fn is_expired(&self) -> bool {
+        self.cancellation.is_expired()
+    }
+
     /// Cancels the running calls of a stopped epoch, as far as they can be cancelled.
     pub(crate) fn abort(&self) {
         self.cancellation.abort();

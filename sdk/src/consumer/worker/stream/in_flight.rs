@@ -122,6 +122,20 @@ impl InFlight {
         Some(Self { message, guard: Some(guard), since: now(), trace, keys })
     }
 
+    /// Returns `false` if the partition has been paused or may have been lost since the message was pulled.
+    pub(super) fn may_begin(&self) -> bool {
+        let Message { pool, slice, .. } = &self.message;
+        let assignment = slice.assignment();
+        let is_owned = !assignment.is_expired() && assignment.ownership_wait().is_none();
+        is_owned && !pool.paused.holds_back(slice.first())
+    }
+
+    /// Returns a message that the application has not seen to its pool, without using an attempt.
+    pub(super) fn withdraw(self) {
+        self.trace.end(|| None);
+        self.message.reschedule(self.guard, Some(Duration::ZERO));
+    }
+
     pub(super) fn delivery(&self) -> Delivery {
         self.message.slice.first().delivery()
     }

@@ -38,7 +38,7 @@ const CHUNK_WAIT: Duration = Duration::from_secs(1);
 /// The stream ends when the subscription starts to shut down. Deliveries that it has yielded can still be acknowledged
 /// until the shutdown's deadline. Dropping the stream ends the subscription with
 /// [`Fault::StreamDropped`](crate::status::Fault::StreamDropped), unless the [`Subscription`](crate::Subscription) is shut
-/// down or dropped within 2 s.
+/// down within 2 s.
 ///
 /// Waiting for the next delivery is cancel safe.
 #[must_use = "dropping the stream ends its subscription"]
@@ -92,6 +92,12 @@ impl DeliveryStream {
                 }
             }
             due = None;
+            if !chunk.iter().all(PendingDelivery::may_begin) {
+                // The whole chunk returns, so that no message passes an earlier one.
+                chunk.drain(..).for_each(PendingDelivery::withdraw);
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
             Poll::Ready(Some(mem::take(&mut chunk)).filter(|chunk| !chunk.is_empty()))
         })
     }

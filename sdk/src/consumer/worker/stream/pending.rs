@@ -33,6 +33,16 @@ impl PendingDelivery {
         Self { delivery: message.delivery(), id: Some(shared.insert(message)), shared }
     }
 
+    pub(super) fn may_begin(&self) -> bool {
+        self.id.is_some_and(|id| self.shared.may_begin(id))
+    }
+
+    pub(super) fn withdraw(mut self) {
+        if let Some(message) = self.id.take().and_then(|id| self.shared.remove(id)) {
+            message.withdraw();
+        }
+    }
+
     /// Marks the message as done. Its offset is committed once all earlier messages of its partition are done too.
     pub fn ack(self) {
         self.settle(Outcome::Done);

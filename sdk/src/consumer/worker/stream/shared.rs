@@ -107,6 +107,10 @@ impl StreamShared {
         state.next_id
     }
 
+    pub(super) fn may_begin(&self, id: u64) -> bool {
+        self.state.lock().in_flight.get(&id).is_some_and(InFlight::may_begin)
+    }
+
     /// Returns `None` if the message has timed out.
     pub(super) fn remove(&self, id: u64) -> Option<InFlight> {
         self.state.lock().in_flight.remove(&id)
