@@ -111,6 +111,20 @@ async fn poisoned_message_is_dead_lettered_and_the_partition_continues() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_dead_letter_topic_without_a_route_shows_before_a_message_needs_it() {
+    let sandbox = orders_and_billing(1).await;
+    let entry = r#"{"name":"dlq.billing","type":"topic","clusterMetadata":{"clusterName":"gone"}}"#;
+    sandbox.registry().connect().shared().create("/zms/topic/dlq.billing", entry.into()).await.unwrap();
+    let zms = connect(&sandbox).await;
+    let billing = zms.subscribe("billing").retry(QUICK).handle(fail_if_poisoned).await.unwrap();
+    eventually("the health names the topic", || {
+        format!("{:?}", billing.health()).contains("cannot send dead letters to dlq.billing")
+    })
+    .await;
+    zms.close(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unregistered_dead_letter_topic_blocks_visibly_until_it_is_registered() {
     let sandbox = orders_and_billing(1).await;
     let zms = connect(&sandbox).await;

@@ -208,7 +208,7 @@ impl Zms {
             }),
             keep_route: Arc::new(move |topic| {
                 let alive = failure_routes.upgrade();
-                Box::pin(async move { alive?.keep(topic).await })
+                Box::pin(async move { alive.ok_or("the handle is closed")?.keep(topic).await })
             }),
             links: lease.links(),
             is_direct: self.inner.direct.is_some(),

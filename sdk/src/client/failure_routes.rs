@@ -19,17 +19,17 @@ impl FailureRoutes {
     }
 
     /// Makes the producers follow the topic's route for as long as the handle lives. Returns whether the
-    /// topic is registered, or `None` if the registry does not answer.
-    pub(super) async fn keep(&self, topic: TopicName) -> Option<bool> {
+    /// topic is registered, or why it has no route.
+    pub(super) async fn keep(&self, topic: TopicName) -> Result<bool, String> {
         if self.resolver.has_route(&topic) {
-            return Some(true);
+            return Ok(true);
         }
         // The lookup of a missing topic would last for the whole resolve timeout.
-        if self.registry.read(&path::topic(&topic)).await.ok()?.is_none() {
-            return Some(false);
+        if self.registry.read(&path::topic(&topic)).await.map_err(|error| error.to_string())?.is_none() {
+            return Ok(false);
         }
         self.topics.lock().insert(topic.clone());
-        self.resolver.follow(&topic).await.ok().map(|()| true)
+        self.resolver.follow(&topic).await.map(|()| true).map_err(|error| error.to_string())
     }
 
     /// Returns `true` if the handle follows the topic only for a subscription.

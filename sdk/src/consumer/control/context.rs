@@ -98,8 +98,8 @@ pub(crate) struct RegistryProbe {
     /// Returns the reason why the subscription cannot follow its entry.
     pub(crate) stale_reason: Arc<dyn Fn() -> Option<String> + Send + Sync>,
     /// Makes the handle's producers follow a topic's route from now on, which also puts it into the snapshot.
-    /// Returns whether the topic is registered, or `None` if the registry does not answer.
-    pub(crate) keep_route: Arc<dyn Fn(TopicName) -> BoxFuture<'static, Option<bool>> + Send + Sync>,
+    /// Returns whether the topic is registered, or why it has no route.
+    pub(crate) keep_route: Arc<dyn Fn(TopicName) -> BoxFuture<'static, Result<bool, String>> + Send + Sync>,
     /// Returns why the handle could not send to a topic whose route it keeps.
     pub(crate) check_send: Arc<dyn Fn(TopicName) -> BoxFuture<'static, Option<EngineError>> + Send + Sync>,
     pub(crate) links: LinkWatch,

@@ -89,11 +89,12 @@ impl FailureTopics {
                 let Some(topic) = &self.retries else { return };
                 let exists =
                     || context.retries.as_ref().map_or(Some(true), |store| store.exists.get().copied());
-                while (registry.keep_route)(topic.clone()).await != Some(true) || exists().is_none() {
+                while RETRIES.keep_route(topic, &context, &registry).await != Some(true) || exists().is_none()
+                {
                     tokio::time::sleep(INTERVAL).await;
                 }
                 if exists() == Some(true) {
-                    self.await_access(topic, "retries", &context, |view| &mut view.retry_topic).await;
+                    self.await_access(topic, &RETRIES, &context).await;
                 }
             };
             let dead_letters = self.await_dead_letter_topic(&context, &registry);
@@ -108,7 +109,7 @@ impl FailureTopics {
     async fn await_dead_letter_topic(&self, context: &SubscriptionContext, registry: &RegistryProbe) {
         let Some(topic) = self.needed_dead_letters() else { return };
         loop {
-            match (registry.keep_route)(topic.clone()).await {
+            match DEAD_LETTERS.keep_route(topic, context, registry).await {
                 Some(true) => break,
                 Some(false) => report_missing(context, topic),
                 None => {}
@@ -116,17 +117,11 @@ impl FailureTopics {
             tokio::time::sleep(INTERVAL).await;
         }
         context.view().dead_letter_topic = None;
-        self.await_access(topic, "dead letters", context, |view| &mut view.dead_letter_topic).await;
+        self.await_access(topic, &DEAD_LETTERS, context).await;
     }
 
-    /// Keeps the reason in `problem` until the handle can send `what` to `topic`.
-    async fn await_access(
-        &self,
-        topic: &TopicName,
-        what: &str,
-        context: &SubscriptionContext,
-        problem: fn(&mut PollStatus) -> &mut Option<String>,
-    ) {
+    /// Keeps the reason in the health until the handle can send to `topic`.
+    async fn await_access(&self, topic: &TopicName, purpose: &Purpose, context: &SubscriptionContext) {
         let Some(registry) = &context.registry else { return };
         for failures in 1.. {
             let Some(error) = (registry.check_send)(topic.clone()).await else { break };
@@ -138,13 +133,10 @@ impl FailureTopics {
             } else {
                 ""
             };
-            let reason = format!("cannot send {what} to {topic}: {error}{advice}");
-            if problem(&mut context.view()).replace(reason.clone()).is_none() {
-                warn!(group = %context.group, "{reason}");
-            }
+            purpose.report(topic, &format!("{error}{advice}"), context);
             tokio::time::sleep(RECHECK.delay(failures, fastrand::u64(..))).await;
         }
-        *problem(&mut context.view()) = None;
+        *(purpose.problem)(&mut context.view()) = None;
     }
 
     async fn report_unused_links(
@@ -167,7 +159,7 @@ impl FailureTopics {
             if let Some((topic, registry)) = self.dead_letters.as_ref().zip(context.registry.as_ref())
                 && current.dead_letters.as_ref() == Some(topic)
             {
-                (registry.keep_route)(topic.clone()).await;
+                let _unneeded = (registry.keep_route)(topic.clone()).await;
             }
             links = watch.changed_from(&current).await;
         }
@@ -188,6 +180,42 @@ impl FailureTopics {
         self.follows_entry.then(|| {
             format!("the group's dead-letter topic has changed to {topic}; restart the service to send there")
         })
+    }
+}
+
+/// What a subscription sends to a topic, and where its health has the problem with that topic.
+struct Purpose {
+    what: &'static str,
+    problem: fn(&mut PollStatus) -> &mut Option<String>,
+}
+
+const RETRIES: Purpose = Purpose { what: "retries", problem: |view| &mut view.retry_topic };
+const DEAD_LETTERS: Purpose = Purpose { what: "dead letters", problem: |view| &mut view.dead_letter_topic };
+
+impl Purpose {
+    /// Returns whether the topic is registered, or `None` after an error.
+    async fn keep_route(
+        &self,
+        topic: &TopicName,
+        context: &SubscriptionContext,
+        registry: &RegistryProbe,
+    ) -> Option<bool> {
+        let error = match (registry.keep_route)(topic.clone()).await {
+            Ok(is_registered) => return Some(is_registered),
+            Err(error) => error,
+        };
+        // An outage of the registry has a cause of its own.
+        if (registry.away_since)().is_none() {
+            self.report(topic, &error, context);
+        }
+        None
+    }
+
+    fn report(&self, topic: &TopicName, error: &str, context: &SubscriptionContext) {
+        let reason = format!("cannot send {} to {topic}: {error}", self.what);
+        if (self.problem)(&mut context.view()).replace(reason.clone()).is_none() {
+            warn!(group = %context.group, "{reason}");
+        }
     }
 }
 
