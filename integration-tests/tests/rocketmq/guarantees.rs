@@ -51,6 +51,29 @@ fn a_stuck_handler_fills_only_its_queue_and_its_member_stays_in_the_group() {
 }
 
 #[test]
+fn a_new_member_is_ready_while_the_last_owner_finishes_its_calls() {
+    on_each_engine(|site| {
+        site.serve(async |zms| {
+            for partition in 0..6 {
+                site.fill(zms, partition, 0..1).await;
+            }
+            let (old, new) = (Recorder::new(), Recorder::new());
+            old.hold_all();
+            join(&old, zms.subscribe(&site.name).workers(6)).await;
+            old.at_least(6).await;
+            let builder = Zms::builder().zookeeper(&site.operator.registry).without_snapshot();
+            let peer = builder.connect().await.unwrap();
+            let member = new.join(peer.subscribe(&site.name)).await;
+            assert_eq!(member.inspect().partitions.len(), 0);
+            old.release_all();
+            eventually("it gets its share", || member.inspect().partitions.len() == 3).await;
+            peer.close(TIMEOUT).await.unwrap();
+            assert_eq!((old.count(), new.count()), (6, 0));
+        });
+    });
+}
+
+#[test]
 fn a_cluster_that_hangs_takes_only_its_share_of_the_buffer_and_delays_no_close() {
     prepare();
     let kafka = KafkaCluster::start(1).unwrap();

@@ -37,7 +37,7 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
 /// Keeps an unresponsive broker from delaying the renewal of the other brokers' locks.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The wait for a lock after which the member logs it.
+/// The wait for a lock after which the member logs it, and counts as joined without its partitions.
 const SLOW_HANDOVER: Duration = Duration::from_secs(10);
 /// The wait for a lock after which the member reports an error. That of a crashed member has expired by then.
 const STUCK_HANDOVER: Duration = Duration::from_secs(70);
@@ -55,9 +55,9 @@ struct Member {
     /// Another topic of the group, and the members of other clients at the time when it was seen.
     foreign_topic: Option<(String, Vec<String>)>,
     share: Share,
-    /// Since when the member has lacked locks of its share, and whether it has logged that.
+    /// Since when the member has lacked locks of its share, and whether that exceeds [`SLOW_HANDOVER`].
     waiting_since: Option<Instant>,
-    has_logged_wait: bool,
+    is_handover_slow: bool,
 }
 
 /// Runs until the consumer is closed, and then leaves the group.
@@ -71,7 +71,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         foreign_topic: None,
         share: Share::new(),
         waiting_since: None,
-        has_logged_wait: false,
+        is_handover_slow: false,
     };
     let mut attempts = 0_u32;
     // A request for locks is not cancelled, because its result would be unknown.
@@ -126,7 +126,7 @@ impl Member {
         let own = assignor::share(&readable, &assignor::members_of(&members, topic), id);
         let mut share: Share =
             own.iter().filter_map(|it| Some((*it, self.shared.queue(&route, *it)?))).collect();
-        self.shared.set_has_no_share(share.is_empty());
+        self.shared.set_expects_no_lease(share.is_empty() || self.is_handover_slow);
         let retries = step(self.retry_share(&route, &members)).await;
         // A restarted name server lists no broker for a while, so the queues of an unlisted one stay where they are.
         let is_held =
@@ -376,11 +376,11 @@ impl Member {
         let partitions: Vec<_> = missing.collect();
         drop(leases);
         if partitions.is_empty() {
-            (self.waiting_since, self.has_logged_wait) = (None, false);
+            (self.waiting_since, self.is_handover_slow) = (None, false);
             return true;
         }
         let waited = self.waiting_since.get_or_insert_with(Instant::now).elapsed();
-        if waited >= SLOW_HANDOVER && !std::mem::replace(&mut self.has_logged_wait, true) {
+        if waited >= SLOW_HANDOVER && !std::mem::replace(&mut self.is_handover_slow, true) {
             info!(
                 group = self.shared.group,
                 ?partitions,
@@ -388,8 +388,10 @@ impl Member {
             );
         }
         if waited >= STUCK_HANDOVER {
-            let reason =
-                format!("the member cannot lock its partitions {partitions:?}, so they may have no owner");
+            let reason = format!(
+                "the member cannot lock its partitions {partitions:?}; unless their last owner is still \
+                 finishing its calls, they have no owner"
+            );
             self.shared.report(failure(FailureKind::Other, reason));
         }
         false

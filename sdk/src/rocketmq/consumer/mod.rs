@@ -111,7 +111,7 @@ impl RocketMqConsumer {
             self.has_joined = false;
         }
         let offered = self.shared.accept_leases();
-        let is_first = !self.has_joined && self.shared.has_no_share();
+        let is_first = !self.has_joined && self.shared.expects_no_lease();
         if offered.is_empty() && !is_first {
             return lost || revoked;
         }

@@ -55,8 +55,8 @@ pub(super) struct Shared {
     pub(super) commit_order: CommitOrder,
     pub(super) progress: Progress,
     pub(super) group_start: GroupStartStore,
-    /// Set while the group has more members than queues, and this member gets none.
-    has_no_share: AtomicBool,
+    /// Set while the member's share is empty, or its locks are slow to come.
+    expects_no_lease: AtomicBool,
     pub(super) rebalance: Notify,
     pub(super) closed: CancellationToken,
     route: Mutex<Option<Arc<Route>>>,
@@ -89,7 +89,7 @@ impl Shared {
             commit_order: CommitOrder::default(),
             progress: Progress::default(),
             group_start: GroupStartStore::default(),
-            has_no_share: AtomicBool::new(false),
+            expects_no_lease: AtomicBool::new(false),
             rebalance: Notify::new(),
             closed: CancellationToken::new(),
             route: Mutex::default(),
@@ -165,12 +165,12 @@ impl Shared {
             .collect()
     }
 
-    pub(super) fn has_no_share(&self) -> bool {
-        self.has_no_share.load(SeqCst)
+    pub(super) fn expects_no_lease(&self) -> bool {
+        self.expects_no_lease.load(SeqCst)
     }
 
-    pub(super) fn set_has_no_share(&self, is_empty: bool) {
-        if self.has_no_share.swap(is_empty, SeqCst) != is_empty {
+    pub(super) fn set_expects_no_lease(&self, value: bool) {
+        if self.expects_no_lease.swap(value, SeqCst) != value {
             self.signal.notify();
         }
     }
