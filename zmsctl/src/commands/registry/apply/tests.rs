@@ -203,6 +203,7 @@ async fn a_setting_that_decides_where_messages_go_is_not_removed_because_the_fil
         (topic, gate, "`zmsctl topic set orders --no-gate`"),
         (group, gate, "`zmsctl group set billing --no-gate`"),
         (group, "broadcast = true", "`zmsctl group set billing --broadcast=false`"),
+        (group, "suspend = true", "`zmsctl group set billing --suspend=false`"),
     ] {
         let operator = Operator::populated().await;
         operator.apply(format!("{table}\n{setting}"), "").await.expect(0);

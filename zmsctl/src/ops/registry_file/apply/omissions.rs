@@ -8,7 +8,7 @@ use super::step::{Change, Edit, Step};
 
 const PARTITIONER: &str = "partitioner";
 
-/// Refuses a step that would remove a setting which decides where messages go.
+/// Refuses a step that would remove a setting which decides where or whether messages are handled.
 pub(super) fn refuse_omissions(step: &mut Step<'_>) {
     let Some(Omission { key, effect, flag }) = find(step) else { return };
     let (kind, name) = (step.place.kind, shell_quoted(&step.place.name));
@@ -38,6 +38,8 @@ const OF_BROADCAST: Omission = Omission {
     effect: "each instance gets only a part of the messages",
     flag: "--broadcast=false",
 };
+const OF_SUSPENSION: Omission =
+    Omission { key: "suspend", effect: "the group resumes", flag: "--suspend=false" };
 
 fn find(step: &Step<'_>) -> Option<Omission> {
     match step.edit.as_ref()? {
@@ -50,7 +52,10 @@ fn find(step: &Step<'_>) -> Option<Omission> {
         Edit::Group(_, Change { before: Some(before), after }) => {
             let drops_broadcast = before.broadcast && !step.place.has(OF_BROADCAST.key);
             let drops_gate = before.gate.is_some() && after.gate.is_none();
-            drops_broadcast.then_some(OF_BROADCAST).or(drops_gate.then_some(OF_GATE))
+            let drops_suspension = before.suspend && !step.place.has(OF_SUSPENSION.key);
+            [(drops_broadcast, OF_BROADCAST), (drops_gate, OF_GATE), (drops_suspension, OF_SUSPENSION)]
+                .into_iter()
+                .find_map(|(is_dropped, omission)| is_dropped.then_some(omission))
         }
         _ => None,
     }
