@@ -137,6 +137,10 @@ fn has_leaders(metadata: &Metadata, partitions: i32) -> bool {
 }
 
 fn config(bootstrap: &str) -> ClientConfig {
+    // This is a test program's first client, so the SDK would be too late to keep OpenSSL from freeing its
+    // state at exit, while librdkafka threads still use it.
+    #[cfg(feature = "ssl")]
+    openssl_sys::init();
     let mut config = ClientConfig::new();
     config.set("bootstrap.servers", bootstrap).set("allow.auto.create.topics", "false").set("log_level", "0");
     config

@@ -114,9 +114,10 @@ fn stale_metadata(site: &Site<'_>) {
     site.last(8);
 }
 
-/// The service sends to the new partitions at once.
+/// The service sends to the new partitions as soon as the broker has them.
 fn added_partitions(site: &Site<'_>) {
     site.cluster.add_partitions(&site.side.topic, 6).unwrap();
+    await_that("the broker lists them", || site.cluster.partitions(&site.side.topic).unwrap() == 6);
     site.side.use_partitions(6);
 }
 
