@@ -154,7 +154,7 @@ func TestARetryTopicLetsLaterMessagesPass(t *testing.T) {
 	}
 }
 
-func TestAShutdownCancelsTheHandlerAndCommitsOnlyItsSuccess(t *testing.T) {
+func TestACallThatAShutdownCancelsIsNotCommitted(t *testing.T) {
 	for name, result := range map[string]error{"success": nil, "failure": zms.Permanent(errBad)} {
 		t.Run(name, func(t *testing.T) {
 			d := deploy(t, 1)
@@ -166,7 +166,7 @@ func TestAShutdownCancelsTheHandlerAndCommitsOnlyItsSuccess(t *testing.T) {
 			seen.atLeast(1)
 			d.must(stop())
 			next, _ := d.consume("billing", nil)
-			if first := number(next.atLeast(1)[0]); (first == 1) != (result == nil) {
+			if first := number(next.atLeast(1)[0]); first != 0 {
 				t.Errorf("the next member starts at %d", first)
 			}
 		})

@@ -99,7 +99,11 @@ func (w *worker) call(step C.ZmsStep) error {
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(step.timeout_ms)*time.Millisecond)
 		defer cancel()
 	}
-	return w.handle(ctx, bytes.Clone(borrow(step.deliveries)), &w.names)
+	if err := w.handle(ctx, bytes.Clone(borrow(step.deliveries)), &w.names); err != nil {
+		return err
+	}
+	// A handler that has stopped halfway because its context has ended may return nil too.
+	return w.ctx.Err()
 }
 
 // contextOf returns the context that ends when the assignment of the current call expires.
