@@ -39,6 +39,15 @@ async def test_concurrent_sends_keep_their_order_through_a_full_buffer(sandbox):
         assert [receipt.offset for receipt in await asyncio.gather(*sends)] == list(range(59))
 
 
+def test_the_end_of_the_loop_logs_the_sends_that_it_cancels(sandbox, caplog):
+    async def forget_sends():
+        client = await sandbox.connect_async(settings={"producer.buffer": "2MiB"})
+        return [asyncio.create_task(client.send("orders", bytes(500_000))) for _ in range(60)]
+
+    assert asyncio.run(forget_sends())[-1].cancelled()
+    assert caplog.text.count("a send to 'orders' was cancelled") == 1
+
+
 @in_loop
 async def test_callbacks_and_batches_report_each_result(sandbox):
     client = await sandbox.connect_async()

@@ -37,6 +37,13 @@ def test_callbacks_keep_the_order_through_a_full_buffer_and_precede_close(sandbo
     assert offsets == list(range(300))
 
 
+def test_a_close_accepts_an_infinite_timeout(sandbox):
+    client = sandbox.connect()
+    sent = client.send("orders", b"")
+    client.close(float("inf"))
+    assert sent.result(0).offset == 0
+
+
 def test_a_failing_callback_stops_no_other(client, caplog):
     receipts = []
     client.send_with("orders", b"", lambda *_: client.flush())

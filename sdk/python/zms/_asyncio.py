@@ -8,7 +8,7 @@ from typing import Any, Self, Unpack
 
 from zms import _native, _process, _tracing
 from zms._callbacks import Callbacks
-from zms._errors import SendError, ShutdownError
+from zms._errors import SendError, ShutdownError, logger
 from zms._exit import prepare_process
 from zms._functions import check_handler, checked_callback
 from zms._loop import LoopEvents, resolve
@@ -31,6 +31,9 @@ from zms._tasks import Callers, Tasks
 Handler = Callable[[Any], Awaitable[object]]
 Admission = _native.Pending[None] | None
 
+# The seconds between two warnings of cancelled sends. In an outage, a caller's timeout cancels every send.
+_WARNING_INTERVAL = 10.0
+
 
 def connect_async(zookeeper: str | None = None, **options: Unpack[ConnectOptions]) -> AsyncClient:
     """Like `connect`. Use the result in `async with`, or await it."""
@@ -49,6 +52,7 @@ class AsyncClient:
         self._last_waiting: dict[str, asyncio.Future[None]] = {}
         # The tasks of the subscriptions, each with its group.
         self._callers: Callers = {}
+        self._next_warning = 0.0
 
     def __await__(self) -> Generator[object, None, Self]:
         return self.__aenter__().__await__()
@@ -112,6 +116,10 @@ class AsyncClient:
                 admission = send()
             if admission is not None:
                 await self._events.wait(admission)
+        except asyncio.CancelledError:
+            # `asyncio.run` cancels the tasks that nothing has awaited, and tells nobody.
+            self._warn_of_cancellation(topic)
+            raise
         finally:
             # The successor of a cancelled send must not pass its predecessor.
             if previous is None or previous.done():
@@ -193,6 +201,12 @@ class AsyncClient:
         self._events.check_loop()
         return self._connected
 
+    def _warn_of_cancellation(self, topic: str) -> None:
+        now = self._events.loop.time()
+        if now >= self._next_warning:
+            self._next_warning = now + _WARNING_INTERVAL
+            logger.warning("a send to %r was cancelled before it had entered the send buffer", topic)
+
     def _end_turn(self, topic: str, turn: asyncio.Future[None]) -> None:
         turn.set_result(None)
         if self._last_waiting.get(topic) is turn:
@@ -227,7 +241,7 @@ class AsyncSubscription:
         self._is_in_handler = is_in_handler
 
     async def ready(self) -> None:
-        """Waits until the member has partitions."""
+        """Waits until the member has joined its group."""
         await self._events.wait(self._native.ready())
 
     async def wait(self) -> None:

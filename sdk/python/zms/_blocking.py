@@ -180,7 +180,7 @@ class Subscription:
         self._is_in_handler = is_in_handler
 
     def ready(self, timeout: float | None = None) -> None:
-        """Waits until the member has partitions. Raises `TimeoutError` after `timeout` seconds."""
+        """Waits until the member has joined its group. Raises `TimeoutError` after `timeout` seconds."""
         wait(self._native.ready(), timeout)
 
     def wait(self) -> None:

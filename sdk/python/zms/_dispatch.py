@@ -54,4 +54,4 @@ class Dispatcher(threading.Thread):
             return True
         reached = threading.Event()
         self.events.post(lambda *_: reached.set())
-        return reached.wait(timeout)
+        return reached.wait(None if timeout is None else min(timeout, threading.TIMEOUT_MAX))
