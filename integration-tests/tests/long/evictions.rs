@@ -53,6 +53,21 @@ fn heartbeats_with_an_error_do_not_keep_a_member_with_the_consumer_protocol_work
 }
 
 #[test]
+fn a_member_without_partitions_reports_a_silent_coordinator() {
+    let (cluster, name) = (Shared::get().a(), Shared::unique("orders"));
+    cluster.create_topic(&name, 1).unwrap();
+    let proxy = RewritingProxy::start(&cluster.direct_bootstrap()).unwrap();
+    let [_owner, spare] = [cluster.bootstrap(), proxy.proxy().address()].map(|address| {
+        let member = subscribe(&address, &name, &[("group.protocol", "consumer")], &Recorder::new());
+        await_that("the member is ready", || member.health().is_ready());
+        member
+    });
+    assert_eq!(spare.inspect().partitions.len(), 0);
+    proxy.proxy().hang().unwrap();
+    await_that("it is degraded", || format!("{:?}", spare.health()).contains("coordinator does not respond"));
+}
+
+#[test]
 fn a_member_that_is_cut_off_in_a_rebalance_gives_up_its_partitions() {
     let (name, proxy, member) = busy_member(&[]);
     let is_joining = Arc::new(AtomicBool::new(false));

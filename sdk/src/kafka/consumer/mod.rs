@@ -174,6 +174,9 @@ impl KafkaConsumer {
         let Some(session) = &context.session else { return Ok(()) };
         if has_partitions {
             self.rebalance_watch.poll(&self.native, session);
+        } else if session.take_silence(polled_at) {
+            // This member has no fetches or commits that would fail, and may have missed an assignment.
+            return Err(failure(FailureKind::Unreachable, "the group's coordinator does not respond"));
         }
         if !session.on_idle_poll(polled_at, has_partitions) {
             return Ok(());

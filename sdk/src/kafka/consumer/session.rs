@@ -39,6 +39,9 @@ const METADATA_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle member commits this often, so it was in touch with its coordinator this long before a commit.
 const COMMIT_GAP: Duration = Duration::from_secs(20);
 
+/// A longer time without a response to a heartbeat is an error. By default, brokers allow an interval of 15 s.
+const MAX_SILENCE: Duration = Duration::from_secs(20);
+
 /// Follows a member's requests, and its way back into the group after an expiry.
 pub(super) struct Session {
     /// The member has `group.protocol=consumer`.
@@ -47,6 +50,7 @@ pub(super) struct Session {
     timeout: Duration,
     /// The part of the timeout for which the member relies on its session.
     pub(super) limit: Duration,
+    max_silence: Duration,
     max_poll_interval: Duration,
     state: Mutex<State>,
 }
@@ -56,6 +60,8 @@ struct State {
     timer: Timer,
     /// When the member sent the last request that has restarted its session.
     confirmed_at: Option<Instant>,
+    /// The silence since then has been reported.
+    is_silence_reported: bool,
     /// When the coordinator last processed a commit.
     committed_at: Option<Instant>,
     /// Set while a commit has no such response. A broker that is not the coordinator also responds to
@@ -107,7 +113,8 @@ impl Session {
         // The margin also covers responses with an error, which do not restart librdkafka's timer. A short
         // session has no room for it: a late heartbeat would look like an outage.
         let with_margin = timeout * 4 / 5;
-        let has_room = with_margin >= duration("heartbeat.interval.ms")? * 2;
+        let two_heartbeats = duration("heartbeat.interval.ms")? * 2;
+        let has_room = with_margin >= two_heartbeats;
         Some(Self {
             broker_assigns: settings
                 .get("group.protocol")
@@ -115,6 +122,7 @@ impl Session {
             deadline: Arc::new(OwnershipDeadline::new()),
             timeout,
             limit: if has_room { with_margin } else { timeout },
+            max_silence: MAX_SILENCE.max(two_heartbeats),
             max_poll_interval: duration("max.poll.interval.ms")?,
             state: Mutex::default(),
         })
@@ -187,6 +195,14 @@ impl Session {
         must_rejoin
     }
 
+    /// Returns `true` once for each time that the coordinator leaves the heartbeats unanswered for long.
+    pub(super) fn take_silence(&self, now: Instant) -> bool {
+        let mut state = self.state.lock();
+        let is_silent = matches!(state.timer, Timer::Joined)
+            && state.confirmed_at.is_some_and(|at| now >= at + self.max_silence);
+        is_silent && !std::mem::replace(&mut state.is_silence_reported, true)
+    }
+
     pub(super) fn next_step(&self, now: Instant) -> SessionStep {
         let state = self.state.lock();
         match state.timer {
@@ -251,6 +267,7 @@ impl Session {
 
     fn confirm(&self, state: &mut State, requested_at: Instant) {
         (state.timer, state.confirmed_at) = (Timer::Joined, Some(requested_at));
+        state.is_silence_reported = false;
         self.publish_deadline(state);
     }
 
@@ -307,6 +324,7 @@ mod tests {
             deadline: Arc::new(OwnershipDeadline::new()),
             timeout: LIMIT * 5 / 4,
             limit: LIMIT,
+            max_silence: LIMIT / 2,
             max_poll_interval: MAX_POLL_INTERVAL,
             state: Mutex::default(),
         };
@@ -348,6 +366,15 @@ mod tests {
             assert_eq!(session.on_idle_poll(at + silence, false), rejoins);
             assert_eq!(session.next_step(at + LIMIT * 3) == SessionStep::RequestMetadata, rejoins);
         }
+    }
+
+    #[test]
+    fn each_silence_of_the_coordinator_is_reported_once() {
+        let (session, at) = joined(true);
+        assert!(!session.take_silence(at + LIMIT / 4));
+        assert!(session.take_silence(at + LIMIT / 2) && !session.take_silence(at + LIMIT / 2));
+        session.on_group_response(ApiKey::CONSUMER_GROUP_HEARTBEAT, at + LIMIT / 2);
+        assert!(!session.take_silence(at + LIMIT / 2) && session.take_silence(at + LIMIT));
     }
 
     #[test]
