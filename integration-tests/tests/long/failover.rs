@@ -22,7 +22,7 @@ use zms_sdk::{
 
 /// The longest time from the end of a cluster's writes to an acknowledgement by the standby.
 const LIMIT: Duration = Duration::from_secs(15);
-/// The timeout of a session and of a close. A close that waits for a dead cluster outlasts the test's patience.
+/// The timeout of a session and of a close. A close that waits for a dead cluster exceeds the usual wait.
 const LONG_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A topic on `a` with the standby `b`, a controller, and a producer that sends 20 messages a second.

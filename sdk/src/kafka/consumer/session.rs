@@ -39,7 +39,7 @@ const METADATA_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle member commits this often, so it was in touch with its coordinator this long before a commit.
 const COMMIT_GAP: Duration = Duration::from_secs(20);
 
-/// A longer time without a response to a heartbeat is an error. By default, brokers allow an interval of 15 s.
+/// A longer time without an answered heartbeat is an error. By default, brokers allow an interval of 15 s.
 const MAX_SILENCE: Duration = Duration::from_secs(20);
 
 /// Follows a member's requests, and its way back into the group after an expiry.
