@@ -183,7 +183,7 @@ impl FailureTopics {
     }
 }
 
-/// What a subscription sends to a topic, and where its health has the problem with that topic.
+/// The kind of messages that a topic receives, and the health field that reports errors in sending them.
 struct Purpose {
     what: &'static str,
     problem: fn(&mut PollStatus) -> &mut Option<String>,

@@ -55,7 +55,7 @@ pub(super) struct Shared {
     pub(super) commit_order: CommitOrder,
     pub(super) progress: Progress,
     pub(super) group_start: GroupStartStore,
-    /// Set while the member's share is empty, or its locks are slow to come.
+    /// Set while the member's share is empty, or it has waited long for its locks.
     expects_no_lease: AtomicBool,
     pub(super) rebalance: Notify,
     pub(super) closed: CancellationToken,

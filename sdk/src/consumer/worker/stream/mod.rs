@@ -93,7 +93,7 @@ impl DeliveryStream {
             }
             due = None;
             if !chunk.iter().all(PendingDelivery::may_begin) {
-                // The whole chunk returns, so that no message passes an earlier one.
+                // Requeue the whole chunk, so that no message overtakes an earlier one.
                 chunk.drain(..).for_each(PendingDelivery::withdraw);
                 cx.waker().wake_by_ref();
                 return Poll::Pending;
