@@ -5,6 +5,7 @@
 //! machines and perform the actions that they return.
 
 pub mod backoff;
+pub mod command;
 mod compat;
 pub mod consumer;
 pub mod metadata;

@@ -15,12 +15,17 @@ pub fn plural(number: impl Display, noun: &str) -> String {
     }
 }
 
-/// Escapes the characters by which a text could end a log line, or change how a terminal shows it.
+/// Returns whether a character could end a log line, or change how a terminal shows it.
+pub fn is_unprintable(char: char) -> bool {
+    let is_separator_or_bidi = matches!(char, '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
+    char.is_control() || is_separator_or_bidi
+}
+
+/// Escapes the [unprintable](is_unprintable) characters of a text.
 pub fn escaped(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for char in text.chars() {
-        let is_separator_or_bidi = matches!(char, '\u{2028}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
-        if char.is_control() || is_separator_or_bidi {
+        if is_unprintable(char) {
             escaped.extend(char.escape_default());
         } else {
             escaped.push(char);
