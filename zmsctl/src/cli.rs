@@ -24,7 +24,8 @@ Environment:
   RUST_LOG     log filter for stderr (default: errors, throttles, and the events of `serve`)
 
   ZMS_SECRETS_ALLOW  the directories and variables that entries may refer to, such as /run/secrets,KAFKA_*
-  ZMS_SECRETS_HOSTS  the servers that may get credentials, such as *.kafka.example.com
+  ZMS_SECRETS_HOSTS  the servers that may get credentials over TLS, such as *.kafka.example.com
+  ZMS_SECRETS_INSECURE_HOSTS  the servers that may also get them without TLS or its verification
   ZMS_TOKEN_FILE     the file with the OAUTHBEARER token; {cluster} stands for the cluster's name
   ZMS_TOKEN_COMMAND  a shell command that prints the token for the cluster $ZMS_CLUSTER
 

@@ -255,7 +255,7 @@ impl ZmsBuilder {
     }
 
     /// Lists the directories, files and environment variables that registry entries may refer to. A path must
-    /// be absolute, and a variable's name may end with `*`. Default: `ZMS_SECRETS_ALLOW`, or else no limit.
+    /// be absolute, and a variable's name may end with `*`. Default: `ZMS_SECRETS_ALLOW`, or else none.
     ///
     /// ```
     /// let builder = zms_sdk::Zms::builder()
@@ -265,15 +265,24 @@ impl ZmsBuilder {
     /// ```
     #[must_use]
     pub fn allow_secrets(mut self, allowed: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.secrets.allowed = Some(allowed.into_iter().map(Into::into).collect());
+        self.secrets.allowed = allowed.into_iter().map(Into::into).collect();
         self
     }
 
-    /// Lists the bootstrap servers and token endpoints that may get credentials. Each is a host or
-    /// `*.domain`, with an optional port. Default: `ZMS_SECRETS_HOSTS`, or else no limit.
+    /// Lists the bootstrap servers and token endpoints to which an entry may direct local credentials, over
+    /// verified TLS. Each is a host or `*.domain`, with an optional port. Default: `ZMS_SECRETS_HOSTS`, or else
+    /// none. A [Kafka address](Self::kafka) of the service's own needs no list.
     #[must_use]
     pub fn secret_hosts(mut self, hosts: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.secrets.hosts = Some(hosts.into_iter().map(Into::into).collect());
+        self.secrets.hosts = hosts.into_iter().map(Into::into).collect();
+        self
+    }
+
+    /// Like [`secret_hosts`](Self::secret_hosts), for servers that may get the credentials even if the entry
+    /// turns off TLS or the check of host names. Default: `ZMS_SECRETS_INSECURE_HOSTS`, or else none.
+    #[must_use]
+    pub fn insecure_secret_hosts(mut self, hosts: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.secrets.insecure_hosts = hosts.into_iter().map(Into::into).collect();
         self
     }
 
@@ -317,9 +326,10 @@ impl ZmsBuilder {
             return Err(environment_error.into());
         }
         self.secrets.validate().map_err(|reason| ConfigError::in_code("secrets", reason))?;
+        self.secrets.has_no_entries = self.registry.is_none() && !self.kafka.is_empty();
         self.engines.secrets = self.secrets.clone();
         let mut direct = None;
-        if self.registry.is_none() && !self.kafka.is_empty() {
+        if self.secrets.has_no_entries {
             self.check_kafka()?;
             let registry = Arc::new(DirectRegistry::open(&self.kafka).await?);
             // The topics for statistics would seem to be registered, like any other.

@@ -5,6 +5,7 @@
 //! is `ZMS_PRODUCER_MAX_BLOCK` in the environment.
 
 pub(crate) mod address;
+pub(crate) mod client_properties;
 mod error;
 mod file;
 mod key;

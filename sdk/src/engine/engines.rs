@@ -20,7 +20,10 @@ use super::{
     partitioner::Partitioner,
     producer::ProducerClient,
 };
-use crate::{config::secret_policy::SecretPolicy, registry::port::SharedRegistry};
+use crate::{
+    config::{client_properties::ClientProperties, secret_policy::SecretPolicy},
+    registry::port::SharedRegistry,
+};
 
 /// The engine for each kind of broker. The default supports Kafka, and `RocketMQ` with the feature `rocketmq`.
 ///
@@ -31,7 +34,7 @@ use crate::{config::secret_policy::SecretPolicy, registry::port::SharedRegistry}
 /// Properties from the registry are checked against the same allow-list for every kind. Properties set on a handle or a
 /// subscription apply to all clusters, so every engine must accept them.
 ///
-/// It opens no client that `ZMS_SECRETS_ALLOW` or `ZMS_SECRETS_HOSTS` forbids.
+/// A client gets local secrets only where `ZMS_SECRETS_ALLOW` and `ZMS_SECRETS_HOSTS` allow that.
 ///
 /// ```
 /// use std::sync::Arc;
@@ -119,8 +122,9 @@ impl Engines {
         own: &[(String, String)],
     ) -> Result<(&'a E, ClusterSpec), OpenError> {
         let refused = |reason| OpenError::Config { cluster: cluster.name.to_string(), reason };
-        self.secrets.check(cluster, own).map_err(refused)?;
-        table.select(cluster)
+        let client = ClientProperties::new(cluster, own);
+        self.secrets.check(&client).and_then(|()| client.check_address_protocols()).map_err(refused)?;
+        table.select(client.into_cluster())
     }
 
     fn for_consumer(&self, spec: &ConsumerSpec) -> Result<(&dyn Engine, ConsumerSpec), OpenError> {
@@ -230,14 +234,13 @@ impl<E: ?Sized> EngineTable<E> {
     }
 
     /// Returns the cluster's engine, and the spec to pass to it.
-    fn select(&self, cluster: &ClusterSpec) -> Result<(&E, ClusterSpec), OpenError> {
-        let kind = kind_of(cluster);
+    fn select(&self, mut cluster: ClusterSpec) -> Result<(&E, ClusterSpec), OpenError> {
+        let kind = kind_of(&cluster);
         let Some((_, engine)) = self.0.iter().find(|(other, _)| other.as_str().eq_ignore_ascii_case(kind))
         else {
             let reason = format!("no engine is registered for broker type {kind}");
             return Err(OpenError::Config { cluster: cluster.name.to_string(), reason });
         };
-        let mut cluster = cluster.clone();
         cluster.properties.remove(BROKER_KIND_PROPERTY);
         cluster.properties.remove(PRODUCER_EXPIRATION_PROPERTY);
         Ok((engine, cluster))

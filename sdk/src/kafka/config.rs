@@ -20,7 +20,7 @@ use super::{
     tokens::TokenCache,
 };
 use crate::{
-    config::secret,
+    config::{client_properties::OWN_PROPERTIES, secret},
     engine::{ConsumerSpec, OpenError, ProducerSpec},
 };
 
@@ -268,7 +268,7 @@ impl ClientSettings {
         for (property, value) in cluster.properties.iter().chain(own) {
             self.put_resolved(property, value)?;
         }
-        self.config.remove(PRODUCER_EXPIRATION_PROPERTY);
+        self.config.remove(PRODUCER_EXPIRATION_PROPERTY).remove(OWN_PROPERTIES);
         self.default_reconnect();
         ranges::fit_times(self);
         self.default_authorities(lacks_default_authorities);

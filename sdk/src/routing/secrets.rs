@@ -34,10 +34,9 @@ impl Secrets {
             return SecretsMark::default();
         }
         let policy = self.policy.clone();
-        let spec = cluster.clone();
         let read = move || {
-            policy.check(&spec, &[]).ok()?;
-            references.iter().map(|it| secret::resolve(it).ok()).collect::<Option<Vec<_>>>()
+            let secret = |value: &String| policy.may_read(value).then(|| secret::resolve(value).ok())?;
+            references.iter().map(secret).collect::<Option<Vec<_>>>()
         };
         let found = tokio::task::spawn_blocking(read).await;
         let mut last = self.last.lock();
@@ -71,7 +70,8 @@ mod tests {
             secrets: SecretsMark::default(),
             changed: ChangeId(1),
         };
-        let secrets = Secrets::default();
+        let allowed = vec![file.path().display().to_string()];
+        let secrets = Secrets::new(SecretPolicy { allowed, ..SecretPolicy::default() });
         assert_eq!(secrets.mark(&cluster).await, SecretsMark::default());
         let reference = format!("${{file:{}}}", file.path().display());
         cluster.properties.insert("sasl.password".to_owned(), reference);

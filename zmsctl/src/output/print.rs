@@ -54,11 +54,8 @@ pub(crate) fn note(text: &str) {
 /// Sends log lines to stderr, in colour only on a terminal.
 pub(crate) fn init_logging(output: Output) {
     // With JSON output, scripts parse stderr too.
-    let warnings = if output == Output::Table {
-        ",zms_sdk::secrets=warn,zms_sdk::throttle=warn,zmsctl::ops::apply=warn"
-    } else {
-        ""
-    };
+    let warnings =
+        if output == Output::Table { ",zms_sdk::throttle=warn,zmsctl::ops::apply=warn" } else { "" };
     let filter = EnvFilter::try_from_default_env()
         .unwrap_or_else(|_| EnvFilter::new(format!("error,zms_sdk::controller=info{warnings}")));
     let colour =

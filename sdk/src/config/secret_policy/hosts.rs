@@ -7,19 +7,23 @@ pub(super) fn is_pattern(pattern: &str) -> bool {
     split(pattern.strip_prefix("*.").unwrap_or(pattern)).is_some()
 }
 
-/// Returns whether one of the patterns covers a broker's address.
-pub(super) fn has_server(patterns: &[String], server: &str) -> bool {
-    let protocol = server.split_once("://").filter(|(protocol, _)| is_name(protocol));
-    has_address(patterns, protocol.map_or(server, |(_, address)| address))
+/// Returns a bootstrap server's address without its protocol.
+pub(super) fn of_server(server: &str) -> &str {
+    server.split_once("://").filter(|(protocol, _)| is_name(protocol)).map_or(server, |(_, address)| address)
 }
 
-/// Returns whether `url` is an HTTP or HTTPS URL whose host one of the patterns covers.
-pub(super) fn has_url(patterns: &[String], url: &str) -> bool {
-    let rest = url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"));
-    rest.and_then(|rest| rest.split('/').next()).is_some_and(|address| has_address(patterns, address))
+/// Returns the address of an HTTP or HTTPS URL.
+pub(super) fn of_url(url: &str) -> Option<&str> {
+    url.strip_prefix("https://").or_else(|| url.strip_prefix("http://"))?.split('/').next()
 }
 
-fn has_address(patterns: &[String], address: &str) -> bool {
+/// Returns the pattern that covers just this address, if there is one.
+pub(super) fn item(address: &str) -> Option<String> {
+    split(address).map(|_| address.to_owned())
+}
+
+/// Returns whether one of the patterns covers an address.
+pub(super) fn has(patterns: &[String], address: &str) -> bool {
     let Some((host, port)) = split(address) else { return false };
     patterns.iter().any(|pattern| {
         let domain = pattern.strip_prefix("*.");

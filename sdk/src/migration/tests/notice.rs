@@ -15,8 +15,9 @@ async fn a_changed_password_file_replaces_the_client() {
         meta.properties.insert("sasl.password".to_owned(), reference.clone());
     };
     deployment.admin().set_cluster(&cluster("a"), with_password).await.unwrap();
-    let engines = Engines::default()
+    let mut engines = Engines::default()
         .with_migration(crate::spi::BrokerKind::Kafka, Arc::new(deployment.brokers.clone()));
+    engines.secrets.allowed = vec![file.path().display().to_string()];
     let clusters = Clusters::new(deployment.registry.shared(), engines);
     let ask =
         async || clusters.ask(&topic("orders"), vec![BrokerQuery::Ends { cluster: cluster("a") }]).await;
