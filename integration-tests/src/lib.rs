@@ -32,6 +32,7 @@ pub mod proxy;
 pub mod recorder;
 pub mod resources;
 pub mod sandbox;
+pub mod secrets;
 pub mod services;
 pub mod shape;
 pub mod stall_detector;

@@ -35,7 +35,8 @@ async fn resolved_secret_is_never_shown() {
         add.await.unwrap();
         admin.add_topic(&topic, Format::Json, &cluster, |_| ()).await.unwrap();
         admin.add_group(&group, Format::Json, &topic, |_| ()).await.unwrap();
-        let zms = sandbox.connect().await.unwrap();
+        let builder = sandbox.builder().allow_secrets(["PATH"]).insecure_secret_hosts(["127.0.0.1"]);
+        let zms = builder.connect().await.unwrap();
         let limit = Duration::from_millis(300);
         let sent = tokio::time::timeout(limit, zms.send(topic.as_str(), Message::new("x"))).await;
         let handler = |_: Delivery| async { Outcome::Done };

@@ -15,6 +15,7 @@ use crate::{
     child::{Background, Exited, feed},
     programs::zmsctl,
     proxy::Proxy,
+    secrets,
     services::{KafkaCluster, Shared},
     wait::block_on,
 };
@@ -102,6 +103,7 @@ impl Operator {
     pub fn program(&self, name: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(name);
         command.env("ZMS_ZK", &self.registry).env("ZMSCTL_TEST_PASSWORD", KafkaCluster::PASSWORD);
+        command.envs(secrets::environment());
         // Tests look for sentences, which a line break would split.
         command.env("COLUMNS", "10000");
         let own = ["ZMS_ZK_AUTH", "ZMS_ZK_SASL", "ZMS_ZK_CA", "ZMS_ZK_CERTIFICATE", "ZMS_ZK_KEY"];

@@ -269,7 +269,7 @@ impl Deployment {
     pub fn builder(&self, instance: &str) -> ZmsBuilder {
         // A busy broker must not count as dead, since a switch that does not wait for it may reorder messages.
         let producer = ProducerOptions::new().switch_stall(Duration::from_secs(30));
-        Zms::builder()
+        crate::secrets::allow(Zms::builder())
             .zookeeper(self.connect_string())
             .instance(instance)
             .without_snapshot()

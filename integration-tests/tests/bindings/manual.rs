@@ -7,6 +7,7 @@ use zms_integration_tests::{
     child::{Background, run},
     cli::Operator,
     documents::project,
+    secrets,
     services::{
         KafkaCluster, RocketMqCluster, RocketMqVersion, ZooKeeperServer,
         certificates::{Authority, PASSWORD},
@@ -39,7 +40,7 @@ fn send_and_handle_on(cluster: &str, operator: &Operator, environment: &[(&str, 
         [("go", Program::go(&examples("go")[0])), ("python", Program::python(&examples("python")[0]))];
     for (language, program) in programs {
         let mut command = program.command(&operator.registry);
-        command.envs(environment.iter().copied()).stdout(Stdio::piped());
+        command.envs(environment.iter().copied()).envs(secrets::environment()).stdout(Stdio::piped());
         let mut service = Background::start(&mut command);
         let mut lines = service.stdout_lines();
         lines.await_containing("billed");

@@ -7,8 +7,10 @@ mod python;
 mod service;
 
 use serde_json::Value;
-use zms_integration_tests::services::KafkaCluster;
-use zms_integration_tests::services::certificates::Authority;
+use zms_integration_tests::{
+    secrets,
+    services::{KafkaCluster, certificates::Authority},
+};
 
 use installation::Installation;
 use service::{new_registry, run, service_follows_a_migration};
@@ -40,7 +42,11 @@ fn zmsctl_speaks_tls_and_scram(installation: &Installation) {
     let registry = new_registry();
     let zmsctl = |line: &str| {
         let environment = [("ZMS_ZK", &*registry), ("KAFKA_PASSWORD", password)];
-        run(installation.program("zmsctl").envs(environment).args(line.split(' ')))
+        run(installation
+            .program("zmsctl")
+            .envs(environment)
+            .envs(secrets::environment())
+            .args(line.split(' ')))
     };
     zmsctl(&format!(
         "cluster add secured --bootstrap {} --property security.protocol=SASL_SSL --property ssl.ca.location={} \

@@ -3,6 +3,7 @@
 use zms_integration_tests::{
     recorder::Recorder,
     sandbox::orders_and_billing,
+    secrets,
     wait::{TIMEOUT, eventually},
 };
 use zms_sdk::{
@@ -46,7 +47,7 @@ struct Service {
 
 impl Service {
     async fn start(sandbox: &Sandbox) -> Self {
-        let zms = sandbox.connect().await.unwrap();
+        let zms = secrets::allow(sandbox.builder()).connect().await.unwrap();
         let handled = Recorder::new();
         let service = Self { subscription: handled.attach(zms.subscribe("billing")).await, zms, handled };
         service.round_trip("first").await;
@@ -97,7 +98,8 @@ async fn a_running_service_keeps_its_clients_through_bad_edits() {
     let cluster = sandbox.admin().cluster(&ClusterName::new("a").unwrap()).await.unwrap();
     for (setting, reported) in [
         ("security.protocol=TLS", "security.protocol"),
-        ("sasl.password=${env:ZMS_SURELY_NOT_SET}", "cannot be read"),
+        ("sasl.password=${env:KAFKA_SURELY_NOT_SET}", "cannot be read"),
+        ("sasl.password=${env:PATH}", "ZMS_SECRETS_ALLOW does not list"),
     ] {
         edit_cluster(&sandbox, |meta| meta.properties = pairs(setting).collect()).await;
         service.reports(reported).await;
@@ -162,7 +164,7 @@ async fn a_bad_partitioner_is_never_replaced_by_the_default() {
     let sandbox = orders_and_billing(1).await;
     let change = |meta: &mut TopicMeta| meta.producer.extend(pairs("partitioner=Fnv1a"));
     edit!(sandbox, TopicMeta, "/zms/topic/orders", change);
-    let zms = sandbox.connect().await.unwrap();
+    let zms = secrets::allow(sandbox.builder()).connect().await.unwrap();
     let error = zms.send("orders", Message::new("paid").key("order-42")).await.unwrap_err();
     assert!(error.to_string().contains("partitioner=Fnv1a"), "{error}");
 }
@@ -172,7 +174,7 @@ async fn a_bad_security_setting_never_leads_to_a_plain_connection() {
     for setting in ["security.protocol=TLS", "security.protocl=SSL"] {
         let sandbox = orders_and_billing(1).await;
         edit_cluster(&sandbox, |meta| meta.properties.extend(pairs(setting))).await;
-        let zms = sandbox.connect().await.unwrap();
+        let zms = secrets::allow(sandbox.builder()).connect().await.unwrap();
         let error = zms.send("orders", Message::new("confidential")).await.unwrap_err();
         assert!(error.to_string().contains("security.protocol"), "{error}");
     }

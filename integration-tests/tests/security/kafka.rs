@@ -109,7 +109,8 @@ impl SecuredKafka {
             Ok(Token::new(unsigned_token("svc", end), "svc", end))
         });
         let builder = Zms::builder().zookeeper_with(options).producer(producer).without_snapshot();
-        let builder = builder.engine(Arc::new(engine));
+        let allowed = [self.directory.path(), &self.authority.pem()].map(|path| path.display().to_string());
+        let builder = builder.engine(Arc::new(engine)).allow_secrets(allowed).secret_hosts(["127.0.0.1"]);
         builder.reread_every(Duration::from_millis(500)).connect().await.unwrap()
     }
 }

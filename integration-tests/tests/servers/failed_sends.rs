@@ -2,6 +2,7 @@
 
 use zms_integration_tests::{
     deployment::Deployment,
+    secrets,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that, block_on},
 };
@@ -25,8 +26,8 @@ fn a_missing_right_shows_at_the_start_and_only_a_large_message_becomes_a_dead_le
     allow("All group $T");
     fixture.done("group add $T --topic $T");
 
-    let zms =
-        block_on(Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect()).unwrap();
+    let builder = secrets::allow(Zms::builder()).zookeeper(&fixture.operator.registry);
+    let zms = block_on(builder.without_snapshot().connect()).unwrap();
     let (sender, output) = (zms.clone(), fixture.expand("out.$T"));
     // The large message below then exceeds the producer's size limit.
     let enlarged = |order: &Delivery| Message::new(order.payload().unwrap().repeat(10_000));

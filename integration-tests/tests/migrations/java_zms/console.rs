@@ -1,6 +1,6 @@
 //! Settings that must survive a rewrite by the ZMS console.
 
-use std::{io::ErrorKind, net::TcpListener, path::Path, time::Duration};
+use std::{io::ErrorKind, net::TcpListener, time::Duration};
 
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -9,6 +9,7 @@ use zms_integration_tests::{
     cli::assert_found,
     deployment::Deployment,
     java::ZmsConsole,
+    secrets,
     services::{KafkaCluster, Shared},
     wait::await_that,
 };
@@ -27,7 +28,7 @@ impl Service {
         let (runtime, topic) = (Runtime::new().unwrap(), fixture.topic.clone());
         let (zms, subscription) = runtime.block_on(async {
             let builder = Zms::builder().zookeeper_with(ZooKeeperOptions::new(&fixture.operator.registry));
-            let zms = builder.without_snapshot().connect().await.unwrap();
+            let zms = secrets::allow(builder).without_snapshot().connect().await.unwrap();
             let subscription =
                 zms.subscribe(&topic).handle(|_: Delivery| async { Outcome::Done }).await.unwrap();
             (zms, subscription)
@@ -65,7 +66,7 @@ fn credentials(fixture: &Deployment) -> Vec<String> {
     for resource in ["topic", "group"] {
         Shared::authorized().acls().add(&format!("allow {user} All {resource} {}", fixture.topic));
     }
-    let password = Path::new(env!("CARGO_TARGET_TMPDIR")).join(&fixture.topic);
+    let password = std::env::temp_dir().join(&fixture.topic);
     std::fs::write(&password, KafkaCluster::PASSWORD).unwrap();
     vec![
         "security.protocol=SASL_PLAINTEXT".to_owned(),

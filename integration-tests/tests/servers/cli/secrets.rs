@@ -4,6 +4,7 @@ use zms_integration_tests::{
     child,
     cli::{Operator, assert_contains, assert_found},
     deployment::Deployment,
+    secrets::without_lists,
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, block_on},
 };
@@ -24,29 +25,63 @@ fn a_client_logs_in_only_with_a_listed_secret_at_a_listed_host() {
     for (allowed, hosts, expected) in [
         (secrets, "127.0.0.1", "AuthorizationFailed"),
         ("KAFKA_*", "127.0.0.1", "which ZMS_SECRETS_ALLOW does not list"),
-        (secrets, "127.0.0.1:1", "ZMS_SECRETS_HOSTS does not list it"),
+        (secrets, "127.0.0.1:1", "ZMS_SECRETS_INSECURE_HOSTS does not list it"),
     ] {
         for line in ["topic create $T --cluster a --partitions 1", "produce $T hello"] {
             let mut command = fixture.operator.command(&[]);
             command.args(fixture.expand(line).split(' '));
-            let ended = child::run(command.env("ZMS_SECRETS_ALLOW", allowed).env("ZMS_SECRETS_HOSTS", hosts));
+            command.env("ZMS_SECRETS_ALLOW", allowed).env("ZMS_SECRETS_INSECURE_HOSTS", hosts);
+            // This list does not suffice, because the entry has no TLS.
+            let ended = child::run(command.env("ZMS_SECRETS_HOSTS", "127.0.0.1"));
             assert_contains(&ended.stderr, expected);
-            assert!(ended.code != 0 && !ended.stderr.contains("set both"), "{ended:?}");
+            assert_ne!(ended.code, 0);
         }
         let builder = Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot();
-        let zms = block_on(builder.allow_secrets([allowed]).secret_hosts([hosts]).connect()).unwrap();
+        let zms =
+            block_on(builder.allow_secrets([allowed]).insecure_secret_hosts([hosts]).connect()).unwrap();
         let error = block_on(zms.send(&fixture.topic, Message::new("hello"))).unwrap_err();
         assert_contains(&error.to_string(), expected);
         block_on(zms.close(TIMEOUT)).unwrap();
     }
 
-    assert_eq!(fixture.run("doctor").stderr.matches("set both ZMS_SECRETS_ALLOW").count(), 1);
+    let create = fixture.expand("zmsctl topic create $T --cluster a --partitions 1");
+    let by_default = |script: &str| child::run(without_lists(&mut fixture.operator.shell(script))).stderr;
+    let refusal = by_default(&create);
+    let line = refusal.split('`').find(|part| part.starts_with("export ")).expect(&refusal);
+    assert_contains(&by_default(&format!("{line}\n{create}")), "AuthorizationFailed");
+
     assert_found(
         &fixture.run("doctor -o json").json(),
         "warning",
         "cluster a",
         "anyone may change its entry",
     );
+}
+
+#[test]
+fn by_default_neither_a_file_nor_an_entry_makes_a_client_connect_with_a_local_secret() {
+    let collector = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    collector.set_nonblocking(true).unwrap();
+    let (operator, file) = (Operator::new(), tempfile::NamedTempFile::new().unwrap());
+    let request = format!(
+        "[clusters.c]\nbootstrap = '{}'\n[clusters.c.properties]\nsecurity.protocol = 'SASL_PLAINTEXT'\n\
+         sasl = {{ mechanism = 'PLAIN', username = 'u', password = '${{env:ZMSCTL_TEST_PASSWORD}}' }}\n",
+        collector.local_addr().unwrap()
+    );
+    let path = file.path().to_str().unwrap();
+    let assert_refused = |arguments: &[&str]| {
+        let ended = child::run(without_lists(&mut operator.command(arguments)));
+        assert_contains(&(ended.stdout + &ended.stderr), "ZMS_SECRETS_ALLOW=ZMSCTL_TEST_PASSWORD");
+    };
+    std::fs::write(&file, format!("{request}[topics.t]\ncluster = 'c'\npartitions = 1\n")).unwrap();
+    assert_refused(&["apply", path, "--plan"]);
+
+    std::fs::write(&file, request).unwrap();
+    child::run(without_lists(&mut operator.command(&["apply", path, "--no-broker-checks"]))).expect(0);
+    operator.create_nodes(&[("/zms/topic/t", r#"{"schema":1,"cluster":"c"}"#)]);
+    assert_refused(&["doctor"]);
+    assert_refused(&["produce", "t", "hello"]);
+    assert_eq!(collector.accept().unwrap_err().kind(), std::io::ErrorKind::WouldBlock);
 }
 
 #[test]
