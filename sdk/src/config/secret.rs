@@ -7,7 +7,9 @@ use parking_lot::Mutex;
 use super::user_file;
 
 /// The maximum size of a referenced file, which fits any certificate chain.
-const MAX_FILE_BYTES: u64 = 256 * 1024;
+pub(crate) const MAX_FILE_BYTES: u64 = 256 * 1024;
+/// The maximum size of a value with several references, which could name the same file thousands of times.
+const MAX_VALUE_BYTES: usize = 1024 * 1024;
 
 const NOT_SET: &str = "the variable is not set";
 
@@ -36,7 +38,8 @@ pub(crate) fn is_reference(value: &str) -> bool {
     value.contains("${env:") || value.contains("${file:")
 }
 
-/// Replaces every reference in `value`. Other text, including other `${…}` forms, is left unchanged.
+/// Replaces every reference in `value`, and removes a final line break. Other text, including other `${…}`
+/// forms, is left unchanged.
 pub(crate) fn resolve(value: &str) -> Result<String, Unreadable> {
     let mut resolved = String::with_capacity(value.len());
     let mut rest = value;
@@ -47,9 +50,13 @@ pub(crate) fn resolve(value: &str) -> Result<String, Unreadable> {
             .map(|length| start + length)
             .ok_or_else(|| Unreadable::new(&rest[start..], "the closing brace is missing"))?;
         resolved.push_str(&read(&rest[start..=end])?);
+        if resolved.len() > MAX_VALUE_BYTES {
+            let cause = format!("the value would be larger than the limit of {} KiB", MAX_VALUE_BYTES >> 10);
+            return Err(Unreadable::new(&rest[start..=end], &cause));
+        }
         rest = &rest[end + 1..];
     }
-    resolved.push_str(rest);
+    resolved.push_str(without_trailing_lines(rest));
     Ok(resolved)
 }
 
@@ -63,14 +70,16 @@ pub(super) fn references(mut value: &str) -> impl Iterator<Item = (&str, &str)> 
 }
 
 fn next_reference(text: &str) -> Option<usize> {
-    [text.find("${env:"), text.find("${file:")].into_iter().flatten().min()
+    let mut starts = text.match_indices("${").map(|(at, _)| at);
+    starts.find(|at| ["${env:", "${file:"].iter().any(|kind| text[*at..].starts_with(kind)))
 }
 
 fn read(reference: &str) -> Result<String, Unreadable> {
     let inner = &reference[2..reference.len() - 1];
     let (kind, target) = inner.split_once(':').unwrap_or_default();
     if kind == "env" {
-        return std::env::var(target.trim()).map_err(|error| match error {
+        let text = std::env::var(target.trim()).map(|text| without_trailing_lines(&text).to_owned());
+        return text.map_err(|error| match error {
             VarError::NotPresent => Unreadable::new(reference, NOT_SET),
             // The error's own message would quote the value.
             VarError::NotUnicode(_) => Unreadable::new(reference, "the variable is not valid UTF-8"),
@@ -90,8 +99,9 @@ fn read(reference: &str) -> Result<String, Unreadable> {
     Ok(secret.to_owned())
 }
 
-/// Removes the final line ending and any blank lines after it. Spaces on the last line may belong to a password.
-fn without_trailing_lines(text: &str) -> &str {
+/// Removes the final line ending and any blank lines after it, which editors and `echo` add to a secret. Spaces on
+/// the last line may belong to a password.
+pub(crate) fn without_trailing_lines(text: &str) -> &str {
     let content = text.trim_end().len();
     text[content..].find(['\r', '\n']).map_or(text, |spaces| &text[..content + spaces])
 }
@@ -119,6 +129,17 @@ mod tests {
     fn environment_references_are_replaced_anywhere() {
         let path = std::env::var("PATH").unwrap();
         assert_eq!(resolve("<${env:PATH}|${env:PATH}>"), Ok(format!("<{path}|{path}>")));
+    }
+
+    #[test]
+    fn a_literal_loses_its_final_line_break_and_keeps_its_spaces() {
+        assert_eq!(resolve(" hunter2 \r\n").as_deref(), Ok(" hunter2 "));
+    }
+
+    #[test]
+    fn many_references_cannot_exhaust_the_memory() {
+        let error = resolve(&"${env:PATH}".repeat(MAX_VALUE_BYTES)).unwrap_err();
+        assert!(error.cause.contains("limit of 1024 KiB"), "{error}");
     }
 
     fn resolve_file(content: &[u8]) -> Result<String, Unreadable> {

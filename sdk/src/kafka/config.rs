@@ -2,12 +2,12 @@
 
 use std::{str::FromStr, sync::Arc};
 
-use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError};
+use rdkafka::{ClientConfig, config::RDKafkaLogLevel, error::KafkaError, types::RDKafkaConfRes};
 use zms_core::{
     metadata::{
         ClusterSpec,
         name::ClusterName,
-        property::{alias::canonical, combination::FETCH_OVERHEAD},
+        property::{INSTEAD_OF_JAAS, JAAS, alias::canonical, combination::FETCH_OVERHEAD},
     },
     routing::resolve::PRODUCER_EXPIRATION_PROPERTY,
 };
@@ -220,7 +220,13 @@ impl ClientSettings {
 
     fn reason(&self, error: &KafkaError) -> String {
         let reason = match error {
-            KafkaError::ClientConfig(_, text, property, _) if self.may_show(property) => {
+            KafkaError::ClientConfig(_, _, property, _) if property == JAAS => {
+                format!("property {JAAS}: {INSTEAD_OF_JAAS}")
+            }
+            // The message about an unknown property has only its name.
+            KafkaError::ClientConfig(code, text, property, _)
+                if *code == RDKafkaConfRes::RD_KAFKA_CONF_UNKNOWN || self.may_show(property) =>
+            {
                 format!("property {property}: {text}")
             }
             KafkaError::ClientConfig(_, _, property, _) => {

@@ -169,7 +169,7 @@ const OVERRIDES: &[(&str, &str, ValueKind)] = &[
 
 const RESERVED: &[(&str, &str)] = &[
     ("allow.auto.create.topics", "topics are created by operators, never by a send"),
-    ("bootstrap.servers", "the registry provides the cluster's address"),
+    ("bootstrap.servers", "the address comes from the registry, or from the setting `kafka` (ZMS_KAFKA)"),
     ("client.id", "the SDK names its clients"),
     ("delivery.report.only.error", "every send waits for its report"),
     ("enable.gapless.guarantee", "it makes ordinary failures fatal"),

@@ -376,6 +376,11 @@ const PER_CLIENT: &str = "differs from client to client; set it in the service's
 const FILES: &str = "would let the registry send local files or signatures to any address";
 const OBSERVED: &str = "the SDK reads the client's statistics and logs itself";
 
+/// The property in which Java's client has its login.
+pub const JAAS: &str = "sasl.jaas.config";
+/// Says what replaces [`JAAS`].
+pub const INSTEAD_OF_JAAS: &str = "only Java's client knows it; set sasl.username and sasl.password instead";
+
 /// Properties that are rejected for a specific reason. Any other unlisted property is reported as unknown.
 const EXCLUDED: &[(&str, &str)] = &[
     ("plugin.library.paths", CODE),
@@ -426,6 +431,7 @@ const EXCLUDED: &[(&str, &str)] = &[
     ("sasl.oauthbearer.assertion.file", FILES),
     ("sasl.oauthbearer.assertion.private.key.file", FILES),
     ("sasl.oauthbearer.assertion.jwt.template.file", FILES),
+    (JAAS, INSTEAD_OF_JAAS),
     ("debug", OBSERVED),
     ("log_level", OBSERVED),
     ("log.queue", OBSERVED),
