@@ -38,7 +38,7 @@ use super::{
     placeholder_members::{PlaceholderMembers, waiting_java_groups},
     preflight::{DrainCache, PreflightGate, recheck_java_entries},
     presence::{self, Presence, Subject},
-    progress::{MigrationProgress, delays, pauses_producers, warnings},
+    progress::{MigrationProgress, delays, ends_pauses, pauses_producers, warnings},
     queries::{action_ended, look_up},
     reader::{Pause, Reader},
     report::{MigrationOutcome, MigrationReport},
@@ -337,7 +337,12 @@ impl Driver {
             }
             self.coordinator.check_begins(self.shared.now().monotonic);
         }
+        let ends_pauses = after.as_ref().is_some_and(|after| ends_pauses(state.migration(), after));
         if let Some(after) = after.filter(|after| pauses_producers(state.migration(), after)) {
+            // Producers end the pause in the record if this process dies.
+            if let Err(error) = self.let_services_write(true).await {
+                return self.retry_or_fail(error).await;
+            }
             if self.pause_permit.is_none() && !self.acquire_pause_permit().await {
                 return Ok(());
             }
@@ -370,6 +375,12 @@ impl Driver {
         }
         let result = commit(&*self.shared.registry, complete).await;
         self.coordinator.wrote(written(&result));
+        if ends_pauses
+            && result.is_ok()
+            && let Err(error) = self.let_services_write(false).await
+        {
+            tracing::warn!(topic = %self.topic, %error, "services can still write the migration's record");
+        }
         match result {
             Ok(()) => self.conflicts = 0,
             Err(error @ RegistryError::Unavailable { .. }) => self.retry_or_fail(error).await?,
@@ -384,6 +395,10 @@ impl Driver {
             }
         }
         Ok(())
+    }
+
+    async fn let_services_write(&self, may_write: bool) -> Result<(), RegistryError> {
+        self.shared.registry.let_services_write(&path::migration(&self.topic), may_write).await
     }
 
     /// Returns the checks that keep a migration from starting on a cluster that is being removed.

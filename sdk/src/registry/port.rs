@@ -276,6 +276,16 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
         Box::pin(async { Err(RegistryError::Invalid { reason: "this registry has no ACLs".to_owned() }) })
     }
 
+    /// Gives the services of a registry with two identities the right to write a node, or takes it away. Does
+    /// nothing in any other registry, or if the node is missing.
+    fn let_services_write<'a>(
+        &'a self,
+        _path: &'a str,
+        _may_write: bool,
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async { Ok(()) })
+    }
+
     /// Returns a handle of the same session that keeps what it reads until a watch fires, so that a repeated
     /// read costs no request. A result can lag by the latency of that event, even behind the handle's own
     /// writes. By default there is none.

@@ -15,7 +15,10 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
-use zms_core::metadata::{name::ClusterName, path::LAYOUTS};
+use zms_core::metadata::{
+    name::ClusterName,
+    path::{CLUSTERS, LAYOUTS},
+};
 
 use super::{error::failure, layout::Layout};
 use crate::{
@@ -202,6 +205,10 @@ impl LayoutStore {
         let write = async {
             match version {
                 Some(version) => registry.set(path, data, version).await.map(Some),
+                // The first client of an empty ensemble would own its nodes.
+                None if registry.read(CLUSTERS).await?.is_none() => {
+                    Err(RegistryError::Missing { path: CLUSTERS.to_owned() })
+                }
                 None => registry.create(path, data).await.map(|()| Some(0)),
             }
         };
@@ -234,6 +241,7 @@ mod tests {
     #[tokio::test]
     async fn one_of_two_writers_wins_and_only_a_migration_needs_the_registry() {
         let registry: SharedRegistry = Arc::new(MemoryRegistry::new());
+        registry.create(CLUSTERS, Bytes::new()).await.unwrap();
         let open = |reliance| LayoutStore {
             reliance,
             ..LayoutStore::new(Some(Arc::downgrade(&registry)), &ClusterName::new("r").unwrap())

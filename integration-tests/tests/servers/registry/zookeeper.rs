@@ -378,7 +378,8 @@ async fn protected_nodes_require_the_right_password(version: ZooKeeperVersion) {
 async fn a_denied_multi_creates_nothing(version: ZooKeeperVersion) {
     let setup = setup_on(version, LONG).await;
     let options = ZooKeeperOptions::new(setup.server.connect_string());
-    let owner = connect(options.digest("ops", "s3cr3t").acl(NodeAcl::guarded())).await;
+    let may_only_create: NodeAcl = "auth::cdrwa,world:anyone:cr".parse().unwrap();
+    let owner = connect(options.digest("ops", "s3cr3t").acl(may_only_create)).await;
     owner.create("/record", "a".into()).await.unwrap();
     let ops = vec![
         Op::Create { path: "/record/child".into(), data: "b".into() },

@@ -2,6 +2,8 @@
 
 use crate::metadata::name::{ClusterName, GroupName, TopicName};
 
+/// The parent of everything else.
+pub const ROOT: &str = "/zms";
 /// The parent of all clusters.
 pub const CLUSTERS: &str = "/zms/cluster";
 /// The parent of all topics.

@@ -2,12 +2,14 @@
 
 use std::{fmt, str::FromStr, sync::Arc};
 
-use zms_core::metadata::path::{GROUPS, TOPICS};
-use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, CreateOptions, Permission};
+use zookeeper_client::{Acl, Acls, AuthId, Client, Permission};
 
-use super::error::{translate, translate_optional};
+use super::{
+    error::{translate, translate_optional},
+    grants::{Grants, guarded},
+};
 use crate::registry::{
-    path::{check_path, parent},
+    path::check_path,
     port::{AnonymousRights, RegistryError, Right},
 };
 
@@ -22,48 +24,34 @@ use crate::registry::{
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeAcl {
-    entries: Arc<[Acl]>,
-    /// Replaces `entries` on topics and groups in ZMS's format. Differs only in permissions.
-    for_java: Option<Arc<[Acl]>>,
+    /// `None` if the ACL is guarded, and depends on the node.
+    entries: Option<Arc<[Acl]>>,
 }
 
 impl NodeAcl {
-    /// Grants all permissions to everyone, as ZMS does. This is the default.
+    /// Grants all permissions to everyone, as ZMS does. This is the default without credentials.
     pub fn open() -> Self {
-        Self { entries: Acls::anyone_all().to_vec().into(), for_java: None }
+        Self::of(Acls::anyone_all().to_vec())
     }
 
-    /// Grants all permissions to this connection's identities. Everyone else may read nodes and register as a client.
-    /// Requires [`ZooKeeperOptions::digest`](super::ZooKeeperOptions::digest) or
-    /// [`sasl`](super::ZooKeeperOptions::sasl).
+    /// Lets only operators change and add entries. This is the default with
+    /// [`ZooKeeperOptions::digest`](super::ZooKeeperOptions::digest) or [`sasl`](super::ZooKeeperOptions::sasl),
+    /// one of which it requires.
     ///
-    /// Under topics and groups in ZMS's format, every client may also delete registrations. ZMS's Java client has no
-    /// credentials, and stops at a route change if it cannot delete its own.
+    /// In a registry that `zmsctl secure` has secured, a node gets that registry's two identities. Otherwise this
+    /// connection's identities get all permissions, and everyone else may read nodes and register as a client.
+    /// Under topics and groups in ZMS's format, they may also delete registrations, as ZMS's Java client must.
     pub fn guarded() -> Self {
-        let acl =
-            |others| [Acl::new(Permission::ALL, AuthId::authed()), Acl::new(others, AuthId::anyone())].into();
-        let register = Permission::READ | Permission::CREATE;
-        Self { entries: acl(register), for_java: Some(acl(register | Permission::DELETE)) }
+        Self { entries: None }
     }
 
-    /// Returns the number of bytes that the ACL adds to a request.
-    pub(super) fn encoded_len(&self) -> usize {
-        4 + self.entries.iter().map(|acl| 12 + acl.scheme().len() + acl.id().len()).sum::<usize>()
+    pub(super) fn of(entries: impl IntoIterator<Item = Acl>) -> Self {
+        Self { entries: Some(entries.into_iter().collect()) }
     }
 
-    pub(super) fn persistent(&self) -> CreateOptions<'_> {
-        CreateMode::Persistent.with_acls(Acls::new(&self.entries))
-    }
-
-    /// Returns the options for a persistent node that will hold `data`.
-    pub(super) fn for_node(&self, path: &str, data: &[u8]) -> CreateOptions<'_> {
-        let is_properties = data.trim_ascii_start().first().is_some_and(|first| *first != b'{');
-        match &self.for_java {
-            Some(acl) if is_properties && matches!(parent(path), Some(TOPICS | GROUPS)) => {
-                CreateMode::Persistent.with_acls(Acls::new(acl))
-            }
-            _ => self.persistent(),
-        }
+    /// Returns the ACL, if it is the same for every node.
+    pub(super) fn fixed(&self) -> Option<Arc<[Acl]>> {
+        self.entries.clone()
     }
 }
 
@@ -129,7 +117,10 @@ pub(super) async fn restrict_like(
     default: &NodeAcl,
 ) -> Result<(), RegistryError> {
     let Some(current) = read(client, path).await? else { return Ok(()) };
-    let wanted = read(client, model).await?.unwrap_or_else(|| default.entries.to_vec());
+    let wanted = match read(client, model).await? {
+        Some(acl) => acl,
+        None => Grants::read(client, default).await?.for_node(path, &[]),
+    };
     if !grants_more(&current, &wanted) {
         return Ok(());
     }
@@ -172,7 +163,7 @@ impl FromStr for NodeAcl {
             _ => {
                 let entries = text.split(',').map(|entry| entry_of(entry.trim()));
                 let entries: Option<Vec<Acl>> = entries.collect();
-                entries.map(|entries| Self { entries: entries.into(), for_java: None }).ok_or_else(wrong)
+                entries.map(Self::of).ok_or_else(wrong)
             }
         }
     }
@@ -180,7 +171,8 @@ impl FromStr for NodeAcl {
 
 impl fmt::Display for NodeAcl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let entries = self.entries.iter().map(|acl| {
+        let entries = self.fixed().unwrap_or_else(|| guarded(Permission::READ).into());
+        let entries = entries.iter().map(|acl| {
             let letters = LETTERS.iter().filter(|(_, permission)| acl.permission().has(*permission));
             let letters: String = letters.map(|(letter, _)| letter).collect();
             format!("{}:{}:{letters}", acl.scheme(), acl.id())
@@ -216,7 +208,7 @@ mod tests {
     fn rights_by_address_or_service_identity_are_conditional() {
         let acl: NodeAcl =
             "sasl:ops:cdrwa,digest:u:x:w,world:anyone:r,ip:10.0.0.0/8:c,sasl:app:d".parse().unwrap();
-        let rights = rights_in(&acl.entries);
+        let rights = rights_in(&acl.fixed().unwrap());
         assert_eq!(
             (rights.granted, rights.conditional),
             (vec![Right::Read], vec![Right::Create, Right::Delete])
@@ -227,7 +219,7 @@ mod tests {
     fn lists_use_the_zookeeper_cli_syntax() {
         for (given, shown) in [
             ("open", "world:anyone:cdrwa"),
-            ("guarded", "auth::cdrwa,world:anyone:cr"),
+            ("guarded", "auth::cdrwa,world:anyone:r"),
             ("digest:ops:x/Y+=:arw, ip:10.0.0.0/8:r", "digest:ops:x/Y+=:rwa,ip:10.0.0.0/8:r"),
         ] {
             assert_eq!(given.parse::<NodeAcl>().unwrap().to_string(), shown);

@@ -23,6 +23,11 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
+    /// Returns whether the connection logs in. A client certificate alone may give it no identity.
+    pub(super) fn has_identity(&self) -> bool {
+        self.digest.is_some() || self.sasl.is_some()
+    }
+
     /// Returns a configuration error that can be detected without connecting, if there is one.
     pub(super) fn fault(&self) -> Option<String> {
         let wanted = [(self.tls.is_some(), TLS), (self.sasl.is_some(), SASL)];
@@ -90,7 +95,7 @@ pub(super) struct Login {
 
 impl Login {
     pub(super) fn new(user: impl Into<String>, password: impl Into<String>) -> Self {
-        Self { user: user.into(), password: password.into() }
+        Self { user: user.into(), password: secret::without_trailing_lines(&password.into()).to_owned() }
     }
 }
 

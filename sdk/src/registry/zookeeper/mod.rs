@@ -19,6 +19,7 @@ mod credentials;
 mod detection;
 mod ephemerals;
 mod error;
+mod grants;
 #[cfg(feature = "zookeeper-tls")]
 mod handshake;
 mod multi;
@@ -63,7 +64,7 @@ use crate::util::runtime::background;
 ///
 /// It reconnects and replaces expired sessions in the background. While it is disconnected, calls fail immediately with
 /// [`RegistryError::Unavailable`]. A server without a quorum counts as down; sessions are never read-only. New nodes
-/// have an open ACL, as in ZMS, unless [`ZooKeeperOptions::acl`] sets another.
+/// get the ACL of [`ZooKeeperOptions::acl`].
 ///
 /// Server versions 3.4 to 3.9 are supported without configuration. See [`Op::Create`] for a difference on 3.4.
 ///
@@ -305,6 +306,14 @@ impl Registry for ZooKeeper {
         Box::pin(async move {
             self.with_timeout(acl::grant_anonymous(&self.sender()?.client, path, rights)).await
         })
+    }
+
+    fn let_services_write<'a>(
+        &'a self,
+        path: &'a str,
+        may_write: bool,
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async move { self.with_timeout(self.sender()?.let_services_write(path, may_write)).await })
     }
 
     fn cached(&self) -> Option<SharedRegistry> {

@@ -1,10 +1,10 @@
 //! Sends a transaction as one `multi` request.
 
-use zookeeper_client::{Client, Error, MultiWriteError, MultiWriter};
+use zookeeper_client::{Acls, Client, CreateMode, Error, MultiWriteError, MultiWriter};
 
 use super::{
-    acl::NodeAcl,
     error::{translate, translate_creation, unavailable},
+    grants::Grants,
     request_size::RequestLimit,
 };
 use crate::registry::{
@@ -21,7 +21,7 @@ const REQUEST_HEADER: usize = 8;
 /// Sends transactions on one connection.
 pub(super) struct MultiSender<'a> {
     pub(super) client: &'a Client,
-    pub(super) acl: &'a NodeAcl,
+    pub(super) grants: &'a Grants,
     pub(super) limit: &'a RequestLimit,
 }
 
@@ -65,7 +65,10 @@ impl MultiSender<'_> {
     fn add(&self, writer: &mut MultiWriter<'_>, op: &Op) -> Result<(), Error> {
         match op {
             Op::Check { path, version } => writer.add_check_version(path, *version),
-            Op::Create { path, data } => writer.add_create(path, data, &self.acl.for_node(path, data)),
+            Op::Create { path, data } => {
+                let acl = self.grants.for_node(path, data);
+                writer.add_create(path, data, &CreateMode::Persistent.with_acls(Acls::new(&acl)))
+            }
             Op::Set { path, data, version } => writer.add_set_data(path, data, Some(*version)),
             Op::Delete { path, version } => writer.add_delete(path, Some(*version)),
         }
@@ -77,7 +80,11 @@ impl MultiSender<'_> {
         let size = |op: &Op| match op {
             Op::Check { path, .. } | Op::Delete { path, .. } => path.len(),
             Op::Set { path, data, .. } => path.len() + 4 + data.len(),
-            Op::Create { path, data } => path.len() + 4 + data.len() + self.acl.encoded_len(),
+            Op::Create { path, data } => {
+                let acl = self.grants.for_node(path, data);
+                let acl_size: usize = acl.iter().map(|it| 12 + it.scheme().len() + it.id().len()).sum();
+                path.len() + 4 + data.len() + 4 + acl_size
+            }
         };
         // Each operation also has the length of its path, and a version or flags.
         let common = OP_HEADER + self.chroot_len() + 8;

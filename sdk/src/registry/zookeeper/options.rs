@@ -38,7 +38,7 @@ pub struct ZooKeeperOptions {
     pub(super) request_timeout: Duration,
     pub(super) connect_timeout: Duration,
     pub(super) credentials: Credentials,
-    pub(super) acl: NodeAcl,
+    acl: Option<NodeAcl>,
 }
 
 impl ZooKeeperOptions {
@@ -53,7 +53,7 @@ impl ZooKeeperOptions {
             request_timeout: Duration::from_secs(5),
             connect_timeout: Duration::from_secs(10),
             credentials: Credentials::default(),
-            acl: NodeAcl::open(),
+            acl: None,
         }
     }
 
@@ -104,10 +104,11 @@ impl ZooKeeperOptions {
         self
     }
 
-    /// Sets the ACL of new persistent nodes. Client registrations always have an open ACL. Default: [`NodeAcl::open`].
+    /// Sets the ACL of new persistent nodes. Default: [`NodeAcl::guarded`] with [`digest`](Self::digest) or
+    /// [`sasl`](Self::sasl), and otherwise [`NodeAcl::open`].
     #[must_use]
     pub fn acl(mut self, acl: NodeAcl) -> Self {
-        self.acl = acl;
+        self.acl = Some(acl);
         self
     }
 
@@ -122,6 +123,11 @@ impl ZooKeeperOptions {
     /// Returns the connect string as it was given.
     pub fn connect_string(&self) -> &str {
         &self.connect
+    }
+
+    pub(super) fn node_acl(&self) -> NodeAcl {
+        let default = if self.credentials.has_identity() { NodeAcl::guarded } else { NodeAcl::open };
+        self.acl.clone().unwrap_or_else(default)
     }
 
     /// Replaces the connect string.

@@ -16,6 +16,7 @@ use zookeeper_client::{Client, Error, Stat};
 use super::{
     error::translate_creation,
     multi::{FailedOp, MultiSender, NO_VERSION},
+    requests::create_node,
 };
 use crate::registry::{
     path::parent,
@@ -25,10 +26,10 @@ use crate::registry::{
 /// Commits `ops` without a create inside the `multi`.
 pub(super) async fn commit(sender: &MultiSender<'_>, ops: &[Op]) -> Result<(), RegistryError> {
     if let [Op::Create { path, data }] = ops {
-        match sender.client.create(path, data, &sender.acl.for_node(path, data)).await {
+        match create_node(sender.client, path, data, &sender.grants.for_node(path, data)).await {
             // Possibly a placeholder.
             Err(Error::NodeExists) => {}
-            result => return result.map(drop).map_err(|error| translate_creation(path, error)),
+            result => return result.map_err(|error| translate_creation(path, error)),
         }
     }
     let rewritten = rewrite(ops)?;
@@ -114,11 +115,11 @@ async fn check_creatable(client: &Client, path: &str, parent: Option<&str>) -> R
 
 /// Creates an empty node with the ACL for its future `data`.
 async fn create_placeholder(sender: &MultiSender<'_>, path: &str, data: &[u8]) -> Result<(), Error> {
-    match sender.client.create(path, &[], &sender.acl.for_node(path, data)).await {
+    match create_node(sender.client, path, &[], &sender.grants.for_node(path, data)).await {
         Err(Error::NodeExists) => {
             sender.client.check_stat(path).await?.filter(is_placeholder).map(drop).ok_or(Error::NodeExists)
         }
-        result => result.map(drop),
+        result => result,
     }
 }
 

@@ -3,14 +3,18 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zms_core::metadata::ChangeId;
-use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, Stat};
+use zms_core::metadata::{
+    ChangeId,
+    path::{ROOT, UNLISTED},
+};
+use zookeeper_client::{Acl, Acls, Client, CreateMode, Error, Permission, Stat};
 
 use super::{
     acl::{self, NodeAcl},
     cache::{Part, Response},
     detection::VersionDetector,
     error::{translate, translate_creation, translate_optional},
+    grants::{self, Grants, guarded},
     multi::{self, MultiSender},
     options::ZooKeeperOptions,
     placeholders,
@@ -22,9 +26,6 @@ use crate::registry::{
     port::{Node, Op, RegistryError},
 };
 
-/// Registrations have an open ACL, like those of ZMS's Java client.
-const EPHEMERAL: CreateOptions<'static> = CreateMode::Ephemeral.with_acls(Acls::anyone_all());
-
 /// The number of attempts to register before a conflict is returned to the caller.
 const ATTEMPTS: u32 = 8;
 
@@ -35,12 +36,14 @@ pub(super) struct RequestSender {
     epoch: u64,
     watches: Watches,
     acl: NodeAcl,
+    has_identity: bool,
     detector: VersionDetector,
 }
 
 impl RequestSender {
     pub(super) fn new(client: Client, epoch: u64, watches: Watches, options: &ZooKeeperOptions) -> Self {
-        Self { client, epoch, watches, acl: options.acl.clone(), detector: VersionDetector::new(options) }
+        let (acl, has_identity) = (options.node_acl(), options.credentials.has_identity());
+        Self { client, epoch, watches, acl, has_identity, detector: VersionDetector::new(options) }
     }
 
     pub(super) async fn read(&self, path: &str) -> Result<Option<Node>, RegistryError> {
@@ -78,12 +81,14 @@ impl RequestSender {
     pub(super) async fn create(&self, path: &str, data: &[u8]) -> Result<(), RegistryError> {
         check_path(path)?;
         check_data(path, data)?;
-        let mut outcome = self.client.create(path, data, &self.acl.for_node(path, data)).await;
+        let grants = Grants::read(&self.client, &self.acl).await?;
+        let acl = grants.for_node(path, data);
+        let mut outcome = create_node(&self.client, path, data, &acl).await;
         if outcome == Err(Error::NoNode) {
-            self.create_parents(path).await?;
-            outcome = self.client.create(path, data, &self.acl.for_node(path, data)).await;
+            self.create_parents(path, &grants).await?;
+            outcome = create_node(&self.client, path, data, &acl).await;
         }
-        outcome.map(drop).map_err(|error| translate_creation(path, error))
+        outcome.map_err(|error| translate_creation(path, error))
     }
 
     pub(super) async fn create_like(&self, path: &str, model: &str) -> Result<(), RegistryError> {
@@ -92,9 +97,16 @@ impl RequestSender {
         if acl::is_masked(&acl) {
             return Err(RegistryError::Denied { path: path.to_owned() });
         }
-        let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
-        let created = self.client.create(path, &[], &options).await;
-        created.map(drop).map_err(|error| translate_creation(path, error))
+        create_node(&self.client, path, &[], &acl).await.map_err(|error| translate_creation(path, error))
+    }
+
+    pub(super) async fn let_services_write(&self, path: &str, may_write: bool) -> Result<(), RegistryError> {
+        check_path(path)?;
+        if self.has_identity {
+            grants::let_services_write(&self.client, path, may_write).await
+        } else {
+            Ok(())
+        }
     }
 
     pub(super) async fn restrict_like(&self, path: &str, model: &str) -> Result<(), RegistryError> {
@@ -126,8 +138,15 @@ impl RequestSender {
         check_path(path)?;
         check_data(path, data)?;
         check_version(path, version)?;
-        let stat = self.client.set_data(path, data, Some(version)).await;
-        stat.map(|stat| stat.version).map_err(|error| translate(path, error))
+        let is_own = |stat: Stat| stat.ephemeral_owner == self.client.session_id().0;
+        let version = match self.client.set_data(path, data, Some(version)).await {
+            // The session has reconnected with a new password, and its registration still names the old one.
+            Err(Error::NoAuth) if self.stat(path).await?.is_some_and(is_own) => {
+                self.replace_ephemeral(path, data, version).await.map(|()| 0)
+            }
+            result => result.map(|stat| stat.version),
+        };
+        version.map_err(|error| translate(path, error))
     }
 
     pub(super) async fn delete(&self, path: &str, version: i32) -> Result<(), RegistryError> {
@@ -138,8 +157,11 @@ impl RequestSender {
 
     pub(super) async fn commit(&self, ops: &[Op], limit: &RequestLimit) -> Result<(), RegistryError> {
         ops.iter().try_for_each(multi::validate)?;
-        let sender = MultiSender { client: &self.client, acl: &self.acl, limit };
         let creates = ops.iter().any(|op| matches!(op, Op::Create { .. }));
+        // Only a transaction that creates a node pays for a read of the registry's identities.
+        let acl = if creates { &self.acl } else { &NodeAcl::open() };
+        let grants = &Grants::read(&self.client, acl).await?;
+        let sender = MultiSender { client: &self.client, grants, limit };
         if creates
             && self.detector.has_3_4(&self.client).await.map_err(|error| translate("a multi", error))?
         {
@@ -154,8 +176,8 @@ impl RequestSender {
         check_path(path)?;
         check_data(path, data)?;
         for _ in 0..ATTEMPTS {
-            match self.client.create(path, data, &EPHEMERAL).await {
-                Ok(_) => return Ok(self.epoch),
+            match self.create_ephemeral(path, data, None).await {
+                Ok(()) => return Ok(self.epoch),
                 Err(Error::NodeExists) => {}
                 Err(error) => return Err(translate_creation(path, error)),
             }
@@ -193,34 +215,71 @@ impl RequestSender {
     }
 
     /// Creates the missing parents of `path`, including the chroot.
-    async fn create_parents(&self, path: &str) -> Result<(), RegistryError> {
-        let parents = parent(path);
-        let made = match parents {
-            Some(parents) => self.client.mkdir(parents, &self.acl.persistent()).await,
-            None => Err(Error::NoNode),
-        };
-        if made != Err(Error::NoNode) {
-            return made.map_err(|error| translate(path, error));
+    async fn create_parents(&self, path: &str, grants: &Grants) -> Result<(), RegistryError> {
+        let mut missing = Vec::new();
+        for directory in std::iter::successors(parent(path), |it| parent(it)) {
+            if self.stat(directory).await?.is_some() {
+                break;
+            }
+            missing.push(directory);
         }
-        let chroot = self.client.path();
-        let whole = self.client.clone().chroot("/").unwrap_or_else(|client| client);
-        whole.mkdir(chroot, &self.acl.persistent()).await.map_err(|error| translate(chroot, error))?;
-        let Some(parents) = parents else { return Ok(()) };
-        self.client.mkdir(parents, &self.acl.persistent()).await.map_err(|error| translate(parents, error))
+        let reaches_the_top = missing.last().is_none_or(|top| parent(top).is_none());
+        if reaches_the_top && self.stat("/").await?.is_none() {
+            let (chroot, acl) = (self.client.path(), grants.for_chroot());
+            let whole = self.client.clone().chroot("/").unwrap_or_else(|client| client);
+            let options = CreateMode::Persistent.with_acls(Acls::new(&acl));
+            whole.mkdir(chroot, &options).await.map_err(|error| translate(chroot, error))?;
+        }
+        // Services need this node after a restore, and may not create it in a guarded root.
+        if missing.contains(&ROOT) && path != UNLISTED && !matches!(grants, Grants::Fixed(_)) {
+            missing.insert(0, UNLISTED);
+        }
+        for directory in missing.into_iter().rev() {
+            match create_node(&self.client, directory, &[], &grants.for_node(directory, &[])).await {
+                Ok(()) | Err(Error::NodeExists) => {}
+                Err(error) => return Err(translate(path, error)),
+            }
+        }
+        Ok(())
     }
 
     async fn replace_ephemeral(&self, path: &str, data: &[u8], version: i32) -> Result<(), Error> {
         if self.detector.has_3_4(&self.client).await? {
             // Other clients see what they would see had the earlier session expired just now.
             self.client.delete(path, Some(version)).await?;
-            return self.client.create(path, data, &EPHEMERAL).await.map(drop);
+            return self.create_ephemeral(path, data, None).await;
         }
-        let mut writer = self.client.new_multi_writer();
-        writer.add_delete(path, Some(version))?;
-        writer.add_create(path, data, &EPHEMERAL)?;
-        writer.commit().await?;
-        Ok(())
+        self.create_ephemeral(path, data, Some(version)).await
     }
+
+    /// Creates a node that only this client's identity may change, if it has one. The same transaction deletes
+    /// the version `replaced` of the node.
+    async fn create_ephemeral(&self, path: &str, data: &[u8], replaced: Option<i32>) -> Result<(), Error> {
+        let create = async |acl: Vec<Acl>| {
+            let options = CreateMode::Ephemeral.with_acls(Acls::new(&acl));
+            let Some(version) = replaced else {
+                return self.client.create(path, data, &options).await.map(drop);
+            };
+            let mut writer = self.client.new_multi_writer();
+            writer.add_delete(path, Some(version))?;
+            writer.add_create(path, data, &options)?;
+            writer.commit().await?;
+            Ok(())
+        };
+        if self.has_identity {
+            match create(guarded(Permission::READ)).await {
+                // A server can accept SASL logins without the `authProvider` that its ACLs need for them.
+                Err(Error::InvalidAcl) => {}
+                result => return result,
+            }
+        }
+        create(Acls::anyone_all().to_vec()).await
+    }
+}
+
+/// Creates a persistent node whose parent exists.
+pub(super) async fn create_node(client: &Client, path: &str, data: &[u8], acl: &[Acl]) -> Result<(), Error> {
+    client.create(path, data, &CreateMode::Persistent.with_acls(Acls::new(acl))).await.map(drop)
 }
 
 pub(super) fn node(data: impl Into<Bytes>, stat: &Stat) -> Node {
