@@ -19,4 +19,4 @@ pub(crate) use direct::DirectRegistry;
 #[doc(hidden)]
 pub use memory::{Fault, MemoryRegistry};
 pub(crate) use zookeeper::KEYS as ZOOKEEPER_KEYS;
-pub use zookeeper::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls};
+pub use zookeeper::{NodeAcl, SecureReport, SecureRequest, ZooKeeper, ZooKeeperOptions, ZooKeeperTls};

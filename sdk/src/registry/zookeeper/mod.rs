@@ -28,6 +28,7 @@ mod placeholders;
 mod reconnect;
 mod request_size;
 mod requests;
+mod secure;
 mod supervisor;
 mod tls;
 mod watches;
@@ -45,6 +46,7 @@ use zms_core::metadata::ChangeId;
 pub use self::acl::NodeAcl;
 pub(crate) use self::config_keys::KEYS;
 pub use self::options::ZooKeeperOptions;
+pub use self::secure::{SecureReport, SecureRequest};
 pub use self::tls::ZooKeeperTls;
 use self::{
     cache::{Part, Response},
