@@ -5,8 +5,8 @@ use clap_complete::Shell;
 
 use crate::{
     commands::{
-        clients, cluster, config, consume, dlq, doctor, group, migrate, pool, produce, registry, serve,
-        settings, top, topic, verify, watch,
+        clients, cluster, config, consume, dlq, doctor, group, migrate, pool, produce, registry, secure,
+        serve, settings, top, topic, verify, watch,
     },
     context::{Context, Output, RegistryArgs},
     error::CommandError,
@@ -87,6 +87,9 @@ pub(crate) enum Command {
     /// Add and change the entries of a file that `export` has written, or of a request for new topics and groups.
     #[command(after_help = registry::apply::HELP)]
     Apply(registry::apply::ApplyArgs),
+    /// Let only operators change the registry, and only services register in it. Services can keep running.
+    #[command(after_help = secure::HELP)]
+    Secure(secure::SecureArgs),
     /// Back up and restore the settings that the ZMS console erases from entries.
     #[command(subcommand)]
     Settings(settings::Command),
@@ -132,6 +135,7 @@ impl Command {
             Self::Migrate(command) => Box::pin(command.run(context)).await,
             Self::Export => registry::export::run(context).await,
             Self::Apply(args) => args.run(context).await,
+            Self::Secure(args) => Box::pin(args.run(context)).await,
             Self::Settings(command) => command.run(context).await,
             Self::Config(command) => Ok(command.run()),
             Self::Clients(args) => args.run(&context.admin().await?).await,

@@ -46,7 +46,7 @@ pub(crate) struct RegistryArgs {
     zk_key: Option<String>,
 
     /// The ACL of the ZooKeeper nodes that this command creates; not a Kafka ACL. open: everyone may change them. guarded:
-    /// only the user of --zk-auth or --zk-sasl, while services can still read and register. Or a list as in zkCli.sh, such as
+    /// only operators, who are those of `secure`, or else the user of --zk-auth or --zk-sasl. Or a list as in zkCli.sh, such as
     /// auth::cdrwa,world:anyone:r. Default: guarded if a user is given, otherwise open.
     #[arg(long, global = true, env = "ZMS_ACL", value_name = "ACL")]
     acl: Option<NodeAcl>,
@@ -168,6 +168,17 @@ impl Context {
         Ok(builder.connect().await?)
     }
 
+    /// Returns the options for a command that opens a session of its own.
+    pub(crate) fn zookeeper_options(&self) -> Result<ZooKeeperOptions, CommandError> {
+        match &self.source {
+            RegistrySource::ZooKeeper(args) => options(args),
+            #[cfg(test)]
+            RegistrySource::Memory(_) => {
+                Err(CommandError::Other("an in-memory registry has no ACLs".to_owned()))
+            }
+        }
+    }
+
     /// Closes the registry session.
     pub(crate) async fn close(&self) {
         if let Some(registry) = self.registry.get() {
@@ -203,19 +214,18 @@ fn options(args: &RegistryArgs) -> Result<ZooKeeperOptions, CommandError> {
         return Err(CommandError::Usage(reason));
     };
     let mut options = ZooKeeperOptions::new(zk).connect_timeout(args.wait).request_timeout(args.wait);
-    let mut acl = NodeAcl::open();
     if let Some(credential) = &args.zk_auth {
         let (user, password) = credential.parts("--zk-auth (or ZMS_ZK_AUTH)")?;
-        (options, acl) = (options.digest(user, password), NodeAcl::guarded());
+        options = options.digest(user, password);
     }
     if let Some(credential) = &args.zk_sasl {
         let (user, password) = credential.parts("--zk-sasl (or ZMS_ZK_SASL)")?;
-        (options, acl) = (options.sasl(user, password), NodeAcl::guarded());
+        options = options.sasl(user, password);
     }
     if let Some(tls) = tls_options(args)? {
         options = options.tls(tls);
     }
-    Ok(options.acl(args.acl.clone().unwrap_or(acl)))
+    Ok(args.acl.clone().into_iter().fold(options, ZooKeeperOptions::acl))
 }
 
 fn tls_options(args: &RegistryArgs) -> Result<Option<ZooKeeperTls>, CommandError> {
@@ -246,6 +256,12 @@ impl Credential {
 impl From<String> for Credential {
     fn from(text: String) -> Self {
         Self(text)
+    }
+}
+
+impl From<Credential> for String {
+    fn from(credential: Credential) -> Self {
+        credential.0
     }
 }
 

@@ -69,6 +69,7 @@ const EXEMPT: &[(&str, &[&str])] = &[
             "cluster allow-java",
             "group convert",
             "group allow-java",
+            "secure",
             "settings sync",
             "topic convert",
             "topic allow-java",

@@ -12,6 +12,7 @@ pub(crate) mod migrate;
 pub(crate) mod pool;
 pub(crate) mod produce;
 pub(crate) mod registry;
+pub(crate) mod secure;
 pub(crate) mod serve;
 pub(crate) mod settings;
 pub(crate) mod top;

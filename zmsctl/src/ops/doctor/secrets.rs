@@ -1,4 +1,4 @@
-//! Reports the entries that refer to local secrets, and that anyone may change.
+//! Reports ACLs that let anyone add an entry to a protected registry, or change one that refers to a secret.
 
 use zms_core::metadata::path;
 use zms_sdk::spi::{Registry, RegistryError, Right};
@@ -7,6 +7,8 @@ use super::{
     finding::Finding,
     snapshot::{RegistrySnapshot, Scope},
 };
+
+const SECURE: &str = "`zmsctl secure --services USER:PASSWORD`, as docs/security.md describes";
 
 pub(super) async fn check(registry: &dyn Registry, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let Scope { clusters, topics, groups } = &snapshot.scope;
@@ -18,7 +20,7 @@ pub(super) async fn check(registry: &dyn Registry, snapshot: &RegistrySnapshot) 
     let groups =
         groups.iter().filter_map(|it| Some(("group", path::GROUPS, it, &snapshot.group(it)?.consumer)));
     let entries: Vec<_> = clusters.chain(topics).chain(groups).collect();
-    let mut findings = Vec::new();
+    let mut findings = Vec::from_iter(check_directories(registry, snapshot).await);
     for (kind, parent, name, properties) in entries {
         if !properties.values().any(|value| value.contains("${env:") || value.contains("${file:")) {
             continue;
@@ -31,14 +33,37 @@ pub(super) async fn check(registry: &dyn Registry, snapshot: &RegistrySnapshot) 
         };
         findings.push(
             Finding::warning(format!("{kind} {name}"), found)
-                .means("a changed entry can make a client without local limits send any file to any address")
-                .action(format!(
-                    "set ZMS_SECRETS_ALLOW and ZMS_SECRETS_HOSTS for every client, and restrict {path} and its \
-                     parent with setAcl in zkCli.sh, with the value of --zk as its -server"
-                )),
+                .means("a changed entry can send that secret to any server that a client's lists allow")
+                .action(SECURE),
         );
     }
     findings
+}
+
+/// Reports a registry that seems to be secured, because strangers cannot change its clusters.
+async fn check_directories(registry: &dyn Registry, snapshot: &RegistrySnapshot) -> Option<Finding> {
+    let has = async |path: &str, right| {
+        let rights = registry.anonymous_rights(path).await?;
+        Ok::<_, RegistryError>(rights.map(|rights| rights.granted.contains(&right)))
+    };
+    let find_open = async {
+        let mut is_protected = false;
+        for cluster in &snapshot.scope.clusters {
+            is_protected |= has(&format!("{}/{cluster}", path::CLUSTERS), Right::Write).await? == Some(false);
+        }
+        for directory in [path::ROOT, path::CLUSTERS, path::TOPICS, path::GROUPS, path::MIGRATIONS] {
+            if is_protected && has(directory, Right::Create).await? == Some(true) {
+                return Ok(Some(directory));
+            }
+        }
+        Ok::<_, RegistryError>(None)
+    };
+    let found = match find_open.await {
+        Ok(directory) => format!("anyone may create nodes below {}", directory?),
+        Err(error) => format!("its ACLs cannot be read: {error}"),
+    };
+    let meaning = "a stranger may be able to add entries, although the existing ones are protected";
+    Some(Finding::warning("registry", found).means(meaning).action(SECURE))
 }
 
 /// Returns whether a client without credentials may write the entry, or delete it and create another.
