@@ -25,9 +25,10 @@ fn the_guide_commands_work() {
     assert_contains(&ran.stdout, "order 1 has no amount");
     assert_contains(&ran.stderr, "replayed 1 letter");
 
-    let secure = script("docs/security.md", "zmsctl apply");
-    let refused =
-        shell.paste(&format!("{secure}ZMS_ZK_AUTH=guest:guest zmsctl group set billing --suspend")).expect(5);
-    assert_contains(&refused.stderr, "which letters of dlq.billing were replayed");
-    assert_contains(&refused.stderr, "/zms/consumergroup/billing");
+    let secure = script("docs/security.md", "zmsctl secure");
+    let as_service = r#"ZMS_ZK_AUTH="services:$(cat secrets/zookeeper-services)" zmsctl"#;
+    let refused = shell.paste(&format!(
+        "{secure}{as_service} produce orders paid\n{as_service} group set billing --suspend"
+    ));
+    assert_contains(&refused.expect(5).stderr, "/zms/consumergroup/billing");
 }

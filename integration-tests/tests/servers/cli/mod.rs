@@ -7,6 +7,7 @@ mod continued_drains;
 mod dead_groups;
 mod escaping;
 mod getting_started;
+mod identities;
 mod lifecycle;
 mod losses;
 mod odd_groups;

@@ -6,5 +6,5 @@ mod properties_interop;
 mod registration;
 mod routing;
 mod sessions;
-mod support;
+pub(crate) mod support;
 mod zookeeper;

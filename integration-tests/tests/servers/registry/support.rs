@@ -56,21 +56,22 @@ pub(crate) async fn session(registry: &SharedRegistry, wanted: impl FnMut(&Sessi
     *found.expect("the handle lives")
 }
 
-/// Creates a node that only this user may access.
-pub(crate) async fn create_protected(server: &str, path: &str, user: &str, password: &str) {
-    let identity = format!("{user}:{password}");
-    let mut client = pin!(
-        Client::connector()
-            .with_server_version(3, 4, 0)
-            .with_auth("digest", identity.as_bytes())
-            .connect(server)
-    );
+/// Connects the library's own client, with the digest credentials `user:password`.
+pub(crate) async fn plain_client(server: &str, login: Option<&str>) -> Client {
+    let connector = Client::connector().with_server_version(3, 4, 0);
+    let connector = login.into_iter().fold(connector, |it, login| it.with_auth("digest", login.as_bytes()));
+    let mut client = pin!(connector.connect(server));
     let client = poll_fn(|context| {
         let _scope = spawns_core::enter(&OnTokio);
         client.as_mut().poll(context)
     });
-    let options = CreateMode::Persistent.with_acls(Acls::creator_all());
-    client.await.unwrap().create(path, b"", &options).await.unwrap();
+    client.await.unwrap()
+}
+
+/// Creates a node that only this user may access.
+pub(crate) async fn create_protected(server: &str, path: &str, user: &str, password: &str) {
+    let client = plain_client(server, Some(&format!("{user}:{password}"))).await;
+    client.create(path, b"", &CreateMode::Persistent.with_acls(Acls::creator_all())).await.unwrap();
 }
 
 struct OnTokio;
