@@ -2,6 +2,7 @@
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:
+  - secure.yaml
   - serve.yaml
   - orders.yaml
 configMapGenerator:

@@ -27,8 +27,7 @@ spec:
             - configMapRef: { name: zms }
           env:
             - name: ZMS_ZK_AUTH
-              valueFrom:
-                secretKeyRef: { name: zms-zookeeper, key: auth }
+              value: "services:${file:/run/secrets/zookeeper/password}"
             - name: ZMS_INSTANCE
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
@@ -54,10 +53,13 @@ spec:
             capabilities: { drop: [ALL] }
           volumeMounts:
             - { name: kafka, mountPath: /run/secrets/kafka, readOnly: true }
+            - { name: zookeeper, mountPath: /run/secrets/zookeeper, readOnly: true }
             - { name: state, mountPath: /var/lib/zms }
       volumes:
         - name: kafka
           secret: { secretName: orders-kafka, defaultMode: 0440 }
+        - name: zookeeper
+          secret: { secretName: zms-services-zookeeper, defaultMode: 0440 }
         # The snapshot lets a container restart while ZooKeeper is down. A new pod needs a persistent volume
         # for that.
         - name: state
