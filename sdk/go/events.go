@@ -6,7 +6,6 @@ import "C"
 import (
 	"context"
 	"errors"
-	"log"
 	"os"
 	"runtime/debug"
 	"sync"
@@ -63,7 +62,7 @@ func (r *reader) run() {
 		if err != nil {
 			panic("zms: cannot wait for the SDK's results: " + err.Error())
 		}
-		log.Printf("zms: a callback did not return: %v\n%s", recover(), debug.Stack())
+		logger().Error("zms: a callback did not return", "panic", recover(), "stack", string(debug.Stack()))
 		go r.run()
 	}()
 	r.handleTaken()

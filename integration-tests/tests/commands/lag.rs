@@ -103,12 +103,12 @@ fn a_transaction_marker_is_no_lag_and_compaction_makes_the_lag_an_upper_bound() 
 }
 
 /// Starts the instance `billing-1`, whose handler rejects the payload `poison`.
-pub(crate) fn start_billing(fixture: &Deployment) -> (Zms, Subscription) {
+pub(crate) fn start_billing(fixture: &Deployment, publishes_errors: bool) -> (Zms, Subscription) {
     block_on(async {
         let builder = Zms::builder().zookeeper(&fixture.operator.registry).instance("billing-1");
         let zms = builder.without_snapshot().connect().await.unwrap();
         let subscriber = zms.subscribe(&fixture.topic).retry(RetryPolicy::new().attempts(1));
-        let handled = subscriber.handle_blocking(|delivery| match delivery.payload() {
+        let handled = subscriber.publish_errors(publishes_errors).handle_blocking(|delivery| match delivery.payload() {
             Some(b"poison") => Err("the order has no <id>"),
             _ => Ok(()),
         });
@@ -128,7 +128,7 @@ fn two_commands_show_a_poison_message_with_its_error_and_its_payload() {
     let stopped = rows();
     assert!(stopped[1]["ageMs"].is_u64() && stopped[1]["health"].is_null() && stopped[0]["ageMs"].is_null());
 
-    let (_zms, subscription) = start_billing(&fixture);
+    let (_zms, subscription) = start_billing(&fixture, true);
     let shown =
         |row: &Value| json!(["instance", "health", "cause", "blockingOffset", "reason"].map(|key| &row[key]));
     let blocked = json!(["billing-1", "degraded", "blocked", 1, "the order has no <id>"]);

@@ -6,7 +6,7 @@ import threading
 from contextvars import Context
 
 from zms import _native
-from zms._errors import logger
+from zms._errors import log_new_traceback, logger, reason_of
 from zms._functions import check_result
 
 
@@ -23,8 +23,9 @@ def dispatch(events: _native.Events) -> None:
                 check_result(result)
         except (KeyboardInterrupt, SystemExit) as raised:
             interrupt = raised
-        except BaseException:
-            logger.exception("a callback has failed")
+        except BaseException as raised:
+            logger.error("a callback has failed: %.1024r", reason_of(raised))
+            log_new_traceback(raised, "a callback")
     if interrupt is not None and threading.current_thread() is threading.main_thread():
         raise interrupt
 

@@ -109,8 +109,11 @@ def from_native(number: int, kind: str, message: str, retryable: bool) -> ZmsErr
 def decode_json(value: bytes) -> Any:
     try:
         return json.loads(value)
+    # These exceptions hold the whole value, so they must not become the cause.
+    except UnicodeDecodeError as error:
+        raise PermanentError(f"the value is not JSON: byte {error.start} is not valid text") from None
     except (ValueError, RecursionError) as error:
-        raise PermanentError(f"the value is not JSON: {error}") from error
+        raise PermanentError(f"the value is not JSON: {error}") from None
 
 
 def reason_of(error: BaseException) -> str:
@@ -159,7 +162,7 @@ def to_native(error: BaseException) -> tuple[str, str, float]:
     if isinstance(verdict, RetryAfter):
         return "retry_after", reason_of(error), verdict.seconds
     if verdict is None:
-        _log_new_traceback(error)
+        log_new_traceback(error, "a handler")
     return ending_of(error), reason_of(error), 0.0
 
 
@@ -168,7 +171,7 @@ _MAX_PLACES = 1000
 _logged_places: set[tuple[type, str, int]] = set()
 
 
-def _log_new_traceback(error: BaseException) -> None:
+def log_new_traceback(error: BaseException, caller: str) -> None:
     """Logs a traceback once for each type and line, without the text, which may quote a message."""
     frames = list(traceback.walk_tb(error.__traceback__))
     if not frames or len(_logged_places) >= _MAX_PLACES:
@@ -177,4 +180,4 @@ def _log_new_traceback(error: BaseException) -> None:
     if (place := (type(error), frame.f_code.co_filename, line)) not in _logged_places:
         _logged_places.add(place)
         stack = "".join(traceback.format_tb(error.__traceback__)).rstrip()
-        logger.warning("a handler has raised %s here for the first time:\n%s", type(error).__name__, stack)
+        logger.warning("%s has raised %s here for the first time:\n%s", caller, type(error).__name__, stack)

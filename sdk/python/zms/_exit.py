@@ -93,7 +93,7 @@ def _await(ending: Pending[None], failure: str, timeout: float) -> None:
         except SystemExit:
             continue  # A pool sends SIGTERM to a child that has announced its exit.
         except ZmsError as error:
-            logger.error("%s: %s", failure, error)
+            logger.error("%s: %r", failure, str(error))
         except TimeoutError, KeyboardInterrupt:
             logger.error("%s: the wait has ended early, so unacknowledged sends may be lost", failure)
         return

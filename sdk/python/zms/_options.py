@@ -50,6 +50,7 @@ class SubscribeOptions(TypedDict, total=False):
     rate_burst: int
     work_stealing: bool
     stuck_after: Duration
+    publish_errors: bool
     max_buffered_messages: int
     max_buffered_bytes: int | str
     max_ahead: int

@@ -10,7 +10,7 @@ from typing import Any
 
 from zms import _native, _tracing
 from zms._callbacks import Callbacks
-from zms._errors import logger, reason_of, to_native
+from zms._errors import log_new_traceback, reason_of, to_native
 from zms._functions import NotRun, call_async
 from zms._loop import LoopEvents
 
@@ -48,7 +48,7 @@ class Tasks:
         def finish(ended: asyncio.Task[Any]) -> None:
             error = asyncio.CancelledError() if ended.cancelled() else ended.exception()
             if error is not None:
-                logger.warning("group %s: the assignment callback has failed", self._group, exc_info=error)
+                log_new_traceback(error, "the assignment callback")
                 assignment.finish(reason_of(error), [])
             else:
                 assignment.finish(None, ended.result())

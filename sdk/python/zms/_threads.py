@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 
 from zms import _native, _process, _tracing
 from zms._callbacks import Callbacks
-from zms._errors import logger, reason_of, to_native
+from zms._errors import log_new_traceback, reason_of, to_native
 from zms._functions import NotRun, call
 
 Function = Callable[[Any], object]
@@ -65,7 +65,7 @@ class Threads:
         try:
             offsets = self._context.copy().run(callbacks.call, assignment)
         except BaseException as error:
-            logger.warning("group %s: the assignment callback has failed", self._group, exc_info=error)
+            log_new_traceback(error, "the assignment callback")
             assignment.finish(reason_of(error), [])
         else:
             assignment.finish(None, offsets)

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use super::user_file;
 
 /// The maximum size of a referenced file, which fits any certificate chain.
-pub(crate) const MAX_FILE_BYTES: u64 = 256 * 1024;
+const MAX_FILE_BYTES: u64 = 256 * 1024;
 /// The maximum size of a value with several references, which could name the same file thousands of times.
 const MAX_VALUE_BYTES: usize = 1024 * 1024;
 

@@ -67,11 +67,14 @@ fn the_page_lists_a_lagging_group_and_says_why_it_lags() {
     let topic = &fixture.topic;
     fixture.done("group add $T --topic $T");
     fixture.done("produce $T poison --partition 1");
-    let _service = start_billing(&fixture);
-    let server = Server::start(&fixture.operator);
-    let lag = await_data(&server, &format!("/api/lag?group={topic}"), |data| {
-        data["causes"][0]["cause"] == "blocked"
-    });
+    let _service = start_billing(&fixture, true);
+    let blocked = |server: &Server| {
+        await_data(server, &format!("/api/lag?group={topic}"), |data| data["causes"][0]["cause"] == "blocked")
+    };
+    let lag = blocked(&Server::start(&fixture.operator));
+    assert!(!lag.to_string().contains("the order has no"), "{lag}");
+    let server = Server::spawn(Server::command(&fixture.operator).arg("--show-payloads"));
+    blocked(&server);
     assert_eq!(json!([lag["causes"][0]["instance"], lag["causes"][0]["offset"]]), json!(["billing-1", 0]));
     assert!(lag["partitions"][1]["ageMs"].is_u64(), "{lag}");
 
@@ -98,7 +101,7 @@ fn dead_letters_show_their_payloads_only_with_the_flag() {
     let is_read = |data: &Value| data["letters"].as_array().unwrap().len() == 50;
 
     let plain = await_data(&Server::start(&fixture.operator), &path, is_read);
-    assert!(plain["isPartial"] == true && plain["letters"][0]["error"] != "", "{plain}");
+    assert!(plain["isPartial"] == true && plain["letters"][0]["error"] == "(zmsctl dlq list shows the error)", "{plain}");
     assert!(!plain.to_string().contains("onerror") && !plain.to_string().contains(r#""ada""#), "{plain}");
 
     let server = Server::spawn(Server::command(&fixture.operator).arg("--show-payloads"));

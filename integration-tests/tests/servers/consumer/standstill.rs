@@ -103,7 +103,7 @@ fn the_health_says_why_a_partition_with_records_stands_still() {
     site.write(PAUSED, 1);
     site.write(RETRIED, 1);
 
-    let retried = || standing_still(&subscription, "offset 0 is being retried: the database is down");
+    let retried = || standing_still(&subscription, "offset 0 is being retried");
     await_that("the retry is reported", || retried() == [RETRIED]);
     await_that("the transaction is reported", || {
         standing_still(&subscription, "transaction") == [IN_TRANSACTION]

@@ -9,6 +9,11 @@ const MAX_BYTES: usize = 8 << 10;
 const REASON_CHARS: [usize; 3] = [300, 100, 30];
 /// A longer list could leave no room for any problem.
 const MAX_PARTITIONS: usize = 500;
+/// The causes whose reason can hold an application's error, unless the problem is marked with `isPlain`.
+const QUOTING_CAUSES: [&str; 6] =
+    ["blocked", "retrying", "noProgress", "retryTopic", "assignmentCallback", "ended"];
+/// Stands for an application's error.
+pub const WITHHELD: &str = "the error is in the log of this instance";
 
 /// The health of one member on one topic.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -39,6 +44,8 @@ pub struct MemberProblem {
     pub last_offset: Option<i64>,
     /// The error, or an explanation.
     pub reason: String,
+    /// Whether the reason may hold an application's error, which can quote a message.
+    pub may_quote: bool,
 }
 
 impl MemberHealth {
@@ -96,19 +103,35 @@ impl MemberHealth {
 }
 
 impl MemberProblem {
+    /// Replaces a reason that may quote a message.
+    pub fn withhold_error(&mut self) {
+        if std::mem::take(&mut self.may_quote) {
+            WITHHELD.clone_into(&mut self.reason);
+        }
+    }
+
     fn to_value(&self) -> Value {
-        object!({
+        let mut value = object!({
             "cause": self.cause.as_str(),
             "partitions": self.partitions.clone(),
             "offset": self.offset,
             "lastOffset": self.last_offset,
             "reason": self.reason.as_str(),
-        })
+        });
+        if let Value::Object(fields) = &mut value
+            && !self.may_quote
+            && QUOTING_CAUSES.contains(&self.cause.as_str())
+        {
+            fields.insert("isPlain".to_owned(), true.into());
+        }
+        value
     }
 
     fn from_value(value: &Value) -> Option<Self> {
+        let (cause, is_plain) = (text(value, "cause")?, value.get("isPlain").and_then(Value::as_bool));
         Some(Self {
-            cause: text(value, "cause")?,
+            may_quote: QUOTING_CAUSES.contains(&cause.as_str()) && is_plain != Some(true),
+            cause,
             partitions: partitions(value)?,
             offset: value.get("offset").and_then(Value::as_i64),
             last_offset: value.get("lastOffset").and_then(Value::as_i64),
@@ -137,6 +160,7 @@ mod tests {
             offset: Some(7),
             last_offset: None,
             reason: reason.to_owned(),
+            may_quote: true,
         };
         MemberHealth {
             status: "degraded".to_owned(),
@@ -155,6 +179,14 @@ mod tests {
         assert_eq!(report.added_to(b"{}").unwrap(), stored);
         assert_eq!(ClientReport::parse(stored.as_bytes()), report);
         assert_eq!(ClientReport::parse(stored.replace("cause", "other").as_bytes()).health, None);
+    }
+
+    #[test]
+    fn a_reader_knows_that_a_withheld_error_quotes_nothing() {
+        let mut health = blocked(1, "card 4111");
+        health.problems[0].withhold_error();
+        assert!(!health.to_value().to_string().contains("4111"));
+        assert_eq!(MemberHealth::from_value(&health.to_value()), Some(health));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Describes the reader of the retry topic as a part of its subscription's health.
 
 use super::{context::SubscriptionContext, inspect};
-use crate::consumer::status::health::{Cause, Health};
+use crate::consumer::status::health::{Cause, Health, PersistentFailureKind};
 
 /// Returns the reader's health, which at worst degrades a running subscription. A member is ready as long as
 /// it handles new messages.
@@ -16,6 +16,11 @@ pub(crate) fn health(reader: &SubscriptionContext) -> Health {
             reasons
                 .push(format!("the member has not joined the group {group} yet, and runs no stored retry"));
             causes
+        }
+        // The fault may hold the application's error, and this cause is published.
+        Health::Failed { failure } if failure.kind == PersistentFailureKind::Ended => {
+            reasons.push(format!("the reader of the group {group} has ended"));
+            Vec::new()
         }
         Health::Failed { failure } => {
             let cluster = failure.cluster;

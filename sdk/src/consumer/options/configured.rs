@@ -177,6 +177,7 @@ const KEYS: &[Key<Options>] = &[
         burst: u32::try_from(burst).ok(),
         ..options
     }),
+    Key::flag("publish_errors", |options, publishes_errors| Options { publishes_errors, ..options }),
 ];
 
 fn to_usize(number: u64) -> usize {

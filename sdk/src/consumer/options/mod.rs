@@ -74,6 +74,7 @@ pub(crate) struct Options {
     pub(crate) ordering: Ordering,
     pub(crate) work_stealing: bool,
     pub(crate) stuck_after: Duration,
+    pub(crate) publishes_errors: bool,
     pub(crate) timeout: Option<Duration>,
     pub(crate) batch_wait: Duration,
     pub(crate) delay: Duration,
@@ -126,6 +127,7 @@ impl fmt::Debug for Options {
             .field("ordering", &self.ordering)
             .field("work_stealing", &self.work_stealing)
             .field("stuck_after", &self.stuck_after)
+            .field("publishes_errors", &self.publishes_errors)
             .field("timeout", &self.timeout)
             .field("batch_wait", &self.batch_wait)
             .field("delay", &self.delay)
@@ -154,6 +156,7 @@ impl Default for Options {
             ordering: Ordering::default(),
             work_stealing: false,
             stuck_after: Duration::from_secs(60),
+            publishes_errors: false,
             timeout: None,
             batch_wait: Duration::ZERO,
             delay: Duration::ZERO,

@@ -50,11 +50,11 @@ impl PartitionState {
         )
     }
 
-    /// Describes what the partition's next message waits for.
+    /// Describes what the partition's next message waits for. The text is published, so it has no handler's error.
     pub(crate) fn wait_reason(&self) -> String {
         let progress = self.assignment.as_ref().map(|assignment| assignment.progress());
         if let Some(failing) = progress.as_ref().and_then(|progress| progress.first_failing.as_ref()) {
-            return format!("the message at offset {} is being retried: {}", failing.offset, failing.reason);
+            return format!("the message at offset {} is being retried", failing.offset);
         }
         let has_fetched = progress.is_some_and(|progress| progress.tracker.window_len() > 0);
         let reason = match (self.obstacle, self.paused) {

@@ -1,13 +1,18 @@
 //! Publishes a member's health in its registration, where `zmsctl group lag` and the web page read it.
+//!
+//! Every client can read a registration, so an application's errors go to its log instead, unless it asks.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use serde::Serialize;
-use zms_core::consumer::member_health::{MemberHealth, MemberProblem};
+use zms_core::{
+    consumer::member_health::{MemberHealth, MemberProblem},
+    text::excerpt,
+};
 
 use crate::{
     consumer::{
@@ -15,7 +20,8 @@ use crate::{
         group_binding::SubscriptionControl,
         partition::{assigned::PartitionState, standstill::THROTTLED},
         status::{
-            health::{Cause, Health},
+            error::Fault,
+            health::{Cause, Health, PersistentFailureKind},
             inspection::PauseReason,
         },
         worker::worker_status::ActiveCall,
@@ -30,16 +36,17 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_WRITE_INTERVAL: Duration = Duration::from_secs(16);
 
 /// Publishes the health of the subscription's topic at `index` until the subscription stops.
-pub(super) fn publish(control: SubscriptionControl, index: usize, writer: Arc<dyn MigrationWriter>) {
+pub(super) fn publish(control: SubscriptionControl, index: usize, writer: Arc<dyn MigrationWriter>, with_errors: bool) {
     crate::util::runtime::background().spawn(async move {
         let context = &control.0[index];
-        let mut reporter = Reporter::default();
+        let mut reporter = Reporter { with_errors, ..Reporter::default() };
         let mut pacing = Pacing::new(Instant::now());
         let checks = async {
             loop {
                 tokio::time::sleep(CHECK_INTERVAL).await;
                 let report = reporter.report(context, &control.health_of(context));
                 if pacing.admits(&report, Instant::now()) {
+                    reporter.log_withheld(context, &report);
                     writer.report_health(report);
                 }
             }
@@ -83,6 +90,10 @@ impl Pacing {
 struct Reporter {
     /// The offset of each partition's failing message at the last check.
     failing: BTreeMap<i32, i64>,
+    with_errors: bool,
+    /// The errors that the last report has left out, by the partition and offset of their message.
+    withheld: BTreeMap<(i32, i64), String>,
+    logged: BTreeSet<(i32, i64)>,
 }
 
 impl Reporter {
@@ -98,9 +109,13 @@ impl Reporter {
             Health::Starting { causes } | Health::Degraded { causes } => {
                 problems.extend(causes.iter().flat_map(|cause| describe(cause, context)));
             }
-            Health::Failed { failure } => problems.push(problem(&name(&failure.kind), &[], &failure.reason)),
+            Health::Failed { failure } => {
+                let may_quote = failure.kind == PersistentFailureKind::Ended;
+                problems.push(MemberProblem { may_quote, ..problem(&name(&failure.kind), &[], &failure.reason) });
+            }
             Health::Stopped { fault: Some(fault) } => {
-                problems.push(problem("ended", &[], &fault.to_string()));
+                let may_quote = matches!(fault, Fault::Service { .. } | Fault::WorkerLost { .. });
+                problems.push(MemberProblem { may_quote, ..problem("ended", &[], &fault.to_string()) });
             }
             Health::Healthy | Health::Stopped { fault: None } => {}
         }
@@ -108,8 +123,25 @@ impl Reporter {
         problems.extend(problem_of(&states, is_paused, "paused", "the application has paused it"));
         let is_throttled = |state: &PartitionState| state.obstacle == Some(FetchObstacle::Quota);
         problems.extend(problem_of(&states, is_throttled, "quota", THROTTLED));
+        self.withheld.clear();
+        for problem in problems.iter_mut().filter(|problem| problem.may_quote && !self.with_errors) {
+            self.withheld.extend(message_of(problem).map(|message| (message, excerpt(&problem.reason))));
+            problem.withhold_error();
+        }
         let partitions = states.into_keys().collect();
         MemberHealth { status: name(health), cluster, partitions, problems, is_partial: false }.bounded()
+    }
+
+    /// Logs the error of each message that a report names for the first time. The report sends operators to the
+    /// log, and the workers' warnings are throttled.
+    fn log_withheld(&mut self, context: &SubscriptionContext, report: &MemberHealth) {
+        let (group, topic) = (&context.group, context.view().topic.clone());
+        self.logged.retain(|message| self.withheld.contains_key(message));
+        for message @ (partition, offset) in report.problems.iter().filter_map(message_of) {
+            if let Some(reason) = self.withheld.get(&message).filter(|_| self.logged.insert(message)) {
+                tracing::warn!(%group, %topic, partition, offset, reason, "the partition waits for a failing message");
+            }
+        }
     }
 
     /// Leaves out a message that has only just failed, because most succeed at their next attempt.
@@ -130,6 +162,7 @@ impl Reporter {
                         .as_ref()
                         .filter(|it| *it.start() == failing.offset)
                         .map(|it| *it.end()),
+                    may_quote: true,
                     ..problem(cause, &[partition], &failing.reason)
                 });
             }
@@ -169,7 +202,12 @@ fn describe(cause: &Cause, context: &SubscriptionContext) -> Vec<MemberProblem> 
     // The retry topic's partitions are taken out of a cause, and get one of their own.
     let is_emptied =
         partitions.is_empty() && matches!(cause, Cause::Blocked { .. } | Cause::NoProgress { .. });
-    if is_emptied { Vec::new() } else { vec![problem(&name, partitions, reason)] }
+    let may_quote = matches!(cause, Cause::AssignmentCallback { .. });
+    if is_emptied { Vec::new() } else { vec![MemberProblem { may_quote, ..problem(&name, partitions, reason) }] }
+}
+
+fn message_of(problem: &MemberProblem) -> Option<(i32, i64)> {
+    problem.partitions.first().copied().zip(problem.offset)
 }
 
 fn problem_of(
@@ -189,6 +227,7 @@ fn problem(cause: &str, partitions: &[i32], reason: &str) -> MemberProblem {
         offset: None,
         last_offset: None,
         reason: reason.to_owned(),
+        may_quote: false,
     }
 }
 

@@ -79,7 +79,7 @@ pub(super) fn start(
         prepared.spawn()?;
     }
     for (index, writer) in writers.into_iter().enumerate().filter_map(|(index, it)| Some((index, it?))) {
-        super::health_report::publish(control.clone(), index, writer);
+        super::health_report::publish(control.clone(), index, writer, options.publishes_errors);
     }
     failure_topics.watch(&control.0[0], is_member);
     Ok(Subscription::new(control, owner, limiter.slots.clone(), options.stop_timeout()))

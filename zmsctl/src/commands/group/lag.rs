@@ -54,9 +54,9 @@ pub(crate) async fn run(
             lag.total()
         ));
     }
-    let Diagnosis { mut rows, causes, warnings } = Diagnosis::of(context, &brokers, &name, &lags).await;
+    let Diagnosis { mut rows, causes, warnings } = Diagnosis::of(context, &brokers, &name, &lags, true).await;
     for warning in &warnings {
-        note(warning);
+        note(&sanitize(warning));
     }
     let has_several_topics = group.has_several_topics();
     let places = [("topic", has_several_topics), ("cluster", lags.iter().any(|it| it.parts.len() > 1))];

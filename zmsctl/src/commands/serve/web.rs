@@ -47,7 +47,7 @@ pub(super) struct WebArgs {
     /// name, and programs send it as a bearer token. The server has no TLS.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
-    /// Show the keys and payloads of dead letters on the page, as text.
+    /// Show the keys and payloads of dead letters on the page, and handlers' errors, which can quote them.
     #[arg(long)]
     show_payloads: bool,
     /// The interval between the page's reads of clusters, rates, lag and migrations. Clients and findings are read less

@@ -54,17 +54,23 @@ struct Member {
 }
 
 impl Diagnosis {
+    /// Without `with_errors`, it leaves out the errors that applications have published.
     pub(crate) async fn of(
         context: &Context,
         brokers: &OffsetReader,
         group: &GroupName,
         lags: &[TopicLag],
+        with_errors: bool,
     ) -> Self {
         let read = async { Ok::<_, CommandError>(context.admin().await?.members(group).await?) };
-        let (members, mut warnings) = match read.await {
+        let (mut members, mut warnings): (Vec<_>, _) = match read.await {
             Ok(clients) => (clients.into_iter().map(Member::of).collect(), Vec::new()),
             Err(error) => (Vec::new(), vec![format!("cannot read the health of the members: {error}")]),
         };
+        if !with_errors {
+            let reports = members.iter_mut().filter_map(|member| member.health.as_mut());
+            reports.flat_map(|health| &mut health.problems).for_each(MemberProblem::withhold_error);
+        }
         warnings.extend(incomplete(&members));
         let parts: Vec<&Part> = lags.iter().flat_map(|lag| &lag.parts).collect();
         let oldest = join_all(parts.iter().map(|part| {
@@ -111,7 +117,7 @@ impl Member {
         let Some(health) = &self.health else { return Vec::new() };
         let (topic, cluster) = (self.topic.as_deref().unwrap_or(only_topic), &health.cluster);
         let mut causes: Vec<LagCause> = Vec::new();
-        for MemberProblem { cause, partitions: named, offset, last_offset, reason } in
+        for MemberProblem { cause, partitions: named, offset, last_offset, reason, .. } in
             health.problems.iter().cloned()
         {
             let is_new = |partition: &i32| {

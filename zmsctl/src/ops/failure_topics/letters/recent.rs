@@ -19,6 +19,8 @@ const LETTERS: usize = 50;
 const RECORDS: i64 = 500;
 /// Keys and payloads are cut after this many bytes.
 const CONTENT_BYTES: usize = 1024;
+/// Stands for a handler's error, which can quote the payload.
+const HIDDEN_ERROR: &str = "(zmsctl dlq list shows the error)";
 
 pub(crate) struct RecentLetters {
     pub(crate) group: GroupName,
@@ -75,7 +77,7 @@ fn row(letter: &Letter, is_replayed: bool, with_payload: bool) -> Value {
         "failedAtMs": letter.failed_at_ms,
         "origin": letter.origin.json(),
         "attempts": letter.attempts,
-        "error": excerpt(letter.error.as_bytes()),
+        "error": if with_payload { excerpt(letter.error.as_bytes()) } else { HIDDEN_ERROR.to_owned() },
         "replayed": is_replayed,
     });
     if with_payload {

@@ -103,7 +103,7 @@ impl Collectors {
         Self { context, store, controller, every, window, note, with_payloads: false, statistics, entries }
     }
 
-    /// Sets whether the keys and payloads of dead letters reach the store.
+    /// Sets whether the keys and payloads of dead letters, and the errors of handlers, reach the store.
     pub(crate) fn with_payloads(self, with_payloads: bool) -> Self {
         Self { with_payloads, ..self }
     }
