@@ -108,7 +108,9 @@ pub(crate) fn start_billing(fixture: &Deployment, publishes_errors: bool) -> (Zm
         let builder = Zms::builder().zookeeper(&fixture.operator.registry).instance("billing-1");
         let zms = builder.without_snapshot().connect().await.unwrap();
         let subscriber = zms.subscribe(&fixture.topic).retry(RetryPolicy::new().attempts(1));
-        let handled = subscriber.publish_errors(publishes_errors).handle_blocking(|delivery| match delivery.payload() {
+        let handled = subscriber.publish_errors(publishes_errors).handle_blocking(|delivery| match delivery
+            .payload()
+        {
             Some(b"poison") => Err("the order has no <id>"),
             _ => Ok(()),
         });

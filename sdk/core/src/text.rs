@@ -22,7 +22,8 @@ pub fn is_unprintable(char: char) -> bool {
 }
 
 /// Escapes the [unprintable](is_unprintable) characters of a text.
-pub fn escaped(text: &str) -> String {
+pub fn escaped(text: &(impl Display + ?Sized)) -> String {
+    let text = text.to_string();
     let mut escaped = String::with_capacity(text.len());
     for char in text.chars() {
         if is_unprintable(char) {
@@ -35,7 +36,8 @@ pub fn escaped(text: &str) -> String {
 }
 
 /// Prepares an application's error for the log: [escapes](escaped) it, and cuts it at [`MAX_REASON_BYTES`].
-pub fn excerpt(text: &str) -> String {
+pub fn excerpt(text: &(impl Display + ?Sized)) -> String {
+    let text = text.to_string();
     let (kept, rest) = text.split_at(text.floor_char_boundary(MAX_REASON_BYTES));
     let kept = escaped(kept);
     if rest.is_empty() { kept } else { format!("{kept}... ({})", plural(rest.len(), "more byte")) }

@@ -11,6 +11,7 @@ use zms_core::{
         property::{self, Scope, combination::check_cluster},
     },
     migration::Record,
+    text::escaped,
 };
 
 use super::{
@@ -124,7 +125,8 @@ impl Admin {
                     return Err(refusal);
                 }
                 if let Err(error) = self.remove_layouts(name).await {
-                    tracing::warn!(cluster = %name, %error, "cannot delete the cluster's nodes under {LAYOUTS}");
+                    tracing::warn!(cluster = %name, error = %escaped(&error),
+                        "cannot delete the cluster's nodes under {LAYOUTS}");
                 }
                 return Ok(());
             }

@@ -14,6 +14,7 @@ use zms_core::{
         registration::{RegistrationData, Role},
         restore::RESTORE_PROTO,
     },
+    text::escaped,
 };
 
 use super::{dead_letters::DeadLetterSender, handle::Zms, needed_topics, subscriptions::SubscriptionGuard};
@@ -61,7 +62,7 @@ impl Zms {
                 Ok(reader) => binding.retries = Some(Box::new(reader)),
                 Err(error) if request.needs_retry_topic => return Err(error),
                 // The service has not asked for this topic, so it must be able to start. The health says so.
-                Err(error) => warn!(group, %error, "cannot read the group's retry topic"),
+                Err(error) => warn!(group, error = %escaped(&error), "cannot read the group's retry topic"),
             }
         }
         Ok(binding)

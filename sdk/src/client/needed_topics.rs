@@ -10,6 +10,7 @@ use tracing::debug;
 use zms_core::{
     consumer::retry_topic,
     metadata::{ClusterSpec, name::TopicName, unregistered},
+    text::escaped,
 };
 
 use crate::{
@@ -81,7 +82,9 @@ fn look_up(
     let deadline = Instant::now() + TIMEOUT;
     let describe = |topic: &TopicName| {
         let described = admin.topic(topic, deadline.checked_duration_since(Instant::now())?);
-        Some(described.inspect_err(|error| debug!(%topic, %error, "cannot check whether the topic exists")))
+        Some(described.inspect_err(
+            |error| debug!(%topic, error = %escaped(&error), "cannot check whether the topic exists"),
+        ))
     };
     loop {
         for topic in needed {

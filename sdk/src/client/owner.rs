@@ -9,6 +9,7 @@ use std::{
 
 use tokio::runtime::Handle;
 use tracing::{error, warn};
+use zms_core::text::escaped;
 
 use super::handle::Inner;
 
@@ -72,7 +73,7 @@ impl Drop for Owner {
         let inner = Arc::clone(&self.shared);
         self.runtime.spawn(async move {
             if let Err(error) = inner.stop(CLOSE_TIMEOUT).await {
-                error!(%error, "a dropped handle was not closed cleanly");
+                error!(error = %escaped(&error), "a dropped handle was not closed cleanly");
             }
         });
     }

@@ -12,7 +12,7 @@ use std::{
 use futures_util::future::join_all;
 use tokio::{sync::oneshot, time::Instant};
 use tracing::{error, info};
-use zms_core::metadata::name::GroupName;
+use zms_core::{metadata::name::GroupName, text::escaped};
 
 use super::{error::CloseError, handle::Zms};
 use crate::{
@@ -201,7 +201,7 @@ fn first_failure(results: impl IntoIterator<Item = Result<(), RunError>>) -> Res
     let mut errors = results.into_iter().filter_map(Result::err);
     let first = errors.next();
     for error in errors {
-        error!(%error, "another failure during the shutdown");
+        error!(error = %escaped(&error), "another failure during the shutdown");
     }
     first.map_or(Ok(()), Err)
 }

@@ -4,7 +4,7 @@ use std::{fmt, future::pending, num::NonZeroUsize, sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
 
-use zms_core::metadata::name::ClusterName;
+use zms_core::{metadata::name::ClusterName, text::excerpt};
 
 use super::{
     control::{
@@ -60,7 +60,7 @@ impl Subscription {
                 () = context.stopping() => return,
                 fault = handler_ended => fault,
             };
-            tracing::error!(group = %context.group, "{fault}; the subscription ends");
+            tracing::error!(group = %context.group, "{}; the subscription ends", excerpt(&fault));
             context.fail(fault);
             context.stop.request(StopDeadline::after(drop_limit));
         }

@@ -8,6 +8,7 @@ use std::{
 
 use parking_lot::Mutex;
 use rdkafka::config::RDKafkaLogLevel;
+use zms_core::text::escaped;
 
 use super::ffi::ClientError;
 use crate::util::log_throttle::LogThrottle;
@@ -56,22 +57,28 @@ impl ClientLog {
         let (cluster, client) = (self.cluster.as_str(), self.client.as_str());
         // Every client gets all properties of its cluster, so librdkafka warns about those for the other client type.
         if matches!(level, RDKafkaLogLevel::Debug) || facility == "CONFWARN" {
-            tracing::debug!(target: "zms_sdk::kafka", cluster, client, facility, "{text}");
+            tracing::debug!(target: "zms_sdk::kafka", cluster, client, facility, "{}", escaped(&text));
             return;
         }
         let Some(left_out) = self.admit(facility) else { return };
         match level {
             RDKafkaLogLevel::Warning => {
-                tracing::warn!(target: "zms_sdk::kafka", cluster, client, facility, left_out, "{text}");
+                tracing::warn!(target: "zms_sdk::kafka", cluster, client, facility, left_out,
+                    "{}", escaped(&text));
             }
             RDKafkaLogLevel::Notice | RDKafkaLogLevel::Info => {
-                tracing::info!(target: "zms_sdk::kafka", cluster, client, facility, left_out, "{text}");
+                tracing::info!(target: "zms_sdk::kafka", cluster, client, facility, left_out,
+                    "{}", escaped(&text));
             }
             _ if facility == "FAIL" && text.contains("Connect to ") => {
                 let text = super::error::with_details("cannot connect to a broker", text);
-                tracing::error!(target: "zms_sdk::kafka", cluster, client, facility, left_out, "{text}");
+                tracing::error!(target: "zms_sdk::kafka", cluster, client, facility, left_out,
+                    "{}", escaped(&text));
             }
-            _ => tracing::error!(target: "zms_sdk::kafka", cluster, client, facility, left_out, "{text}"),
+            _ => {
+                tracing::error!(target: "zms_sdk::kafka", cluster, client, facility, left_out,
+                    "{}", escaped(&text))
+            }
         }
     }
 
@@ -101,7 +108,7 @@ impl ClientLog {
     pub(super) fn warn(&self, kind: &str, text: &str) {
         let (cluster, client) = (self.cluster.as_str(), self.client.as_str());
         if let Some(left_out) = self.admit(kind) {
-            tracing::warn!(target: "zms_sdk::kafka", cluster, client, kind, left_out, "{text}");
+            tracing::warn!(target: "zms_sdk::kafka", cluster, client, kind, left_out, "{}", escaped(&text));
         }
     }
 

@@ -13,6 +13,7 @@ use zms_core::{
         Blocker, Coordinator, CopyError, CopyOrder, CopyOutcome, ObservedState, Phase, Record, Step,
         TaskOutcome, Warning,
     },
+    text::escaped,
 };
 
 use super::shared::Shared;
@@ -126,7 +127,7 @@ impl CopyDriver {
             Ok(None) => {}
             Ok(Some(outcome)) => coordinator.copy_ended(outcome),
             Err(error) => {
-                tracing::info!(topic = %self.topic, %error, "the history copy failed");
+                tracing::info!(topic = %self.topic, error = %escaped(&error), "the history copy failed");
                 if matches!(error, CopyError::Interrupted(_)) {
                     sleep(RETRY_BACKOFF).await;
                 }
@@ -239,7 +240,7 @@ impl CopyDriver {
         let (result, copier) = on_thread(move || (call(&mut *copier), copier)).await?;
         for warning in copier.deviations().into_iter().map(|reason| Warning::CopyDeviates { reason }) {
             if !self.warnings.contains(&warning) {
-                tracing::warn!(topic = %self.topic, "{warning}");
+                tracing::warn!(topic = %self.topic, "{}", escaped(&warning));
                 self.warnings.push(warning);
             }
         }

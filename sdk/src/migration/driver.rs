@@ -21,6 +21,7 @@ use zms_core::{
         Blocker, BrokerAction, Coordinator, FenceKind, Mode, NodeState, ObservedState, PartitionRequest,
         Phase, Record, Step, Task, TaskOutcome, Warning, Write, WriteOp,
     },
+    text::escaped,
 };
 
 use super::{
@@ -181,7 +182,7 @@ impl Driver {
         }
         // The verification names the clients that this does not reach.
         if may_have_java && let Err(error) = Box::pin(late_java::notify(&shared, &topic)).await {
-            tracing::debug!(%topic, %error, "cannot notify late Java clients");
+            tracing::debug!(%topic, error = %escaped(&error), "cannot notify late Java clients");
         }
         migrator.verified(report, &progress).await
     }
@@ -379,7 +380,8 @@ impl Driver {
             && result.is_ok()
             && let Err(error) = self.let_services_write(false).await
         {
-            tracing::warn!(topic = %self.topic, %error, "services can still write the migration's record");
+            tracing::warn!(topic = %self.topic, error = %escaped(&error),
+                "services can still write the migration's record");
         }
         match result {
             Ok(()) => self.conflicts = 0,
@@ -389,7 +391,8 @@ impl Driver {
                 return Err(error.into());
             }
             Err(error) => {
-                tracing::debug!(topic = %self.topic, %error, "migration write conflicted; reading again");
+                tracing::debug!(topic = %self.topic, error = %escaped(&error),
+                    "migration write conflicted; reading again");
                 self.conflicts = (self.conflicts + 1).min(50);
                 tokio::time::sleep(CONFLICT_BACKOFF * self.conflicts).await;
             }

@@ -6,6 +6,7 @@ use tokio::{sync::watch, time::sleep};
 use zms_core::{
     metadata::{ChangeId, name::TopicName, path},
     migration::{Client, ObservedState, PastOutcome},
+    text::escaped,
 };
 
 use super::{reader::Reader, shared::Shared};
@@ -85,7 +86,7 @@ pub(super) async fn keep_notifying(
     while is_needed.wait_for(|is_needed| *is_needed).await.is_ok() {
         // The coordinator reports a registry that fails, and the verification names the clients.
         if let Err(error) = notify(shared, topic).await {
-            tracing::debug!(%topic, %error, "cannot notify late Java clients");
+            tracing::debug!(%topic, error = %escaped(&error), "cannot notify late Java clients");
         }
         sleep(POLL_INTERVAL).await;
     }

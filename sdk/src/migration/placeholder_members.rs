@@ -14,6 +14,7 @@ use tokio::{task::spawn_blocking, time::Instant};
 use zms_core::{
     metadata::name::{GroupName, TopicName},
     migration::{BrokerAction, ObservedState, Phase},
+    text::escaped,
 };
 
 use super::clusters::Clusters;
@@ -50,7 +51,8 @@ impl PlaceholderMembers {
             match member {
                 Ok(member) => self.members.extend(member.map(|member| (group.clone(), member))),
                 Err(error) => {
-                    tracing::warn!(%topic, %group, %error, "cannot join the group early; it will pause longer");
+                    tracing::warn!(%topic, %group, error = %escaped(&error),
+                        "cannot join the group early; it will pause longer");
                 }
             }
         }
@@ -64,7 +66,7 @@ impl PlaceholderMembers {
         let action = action.clone();
         let committed = spawn_blocking(move || {
             let Err(error) = member.commit(action) else { return Some(member) };
-            tracing::debug!(%error, "the standby member cannot commit");
+            tracing::debug!(error = %escaped(&error), "the standby member cannot commit");
             member.leave();
             None
         });

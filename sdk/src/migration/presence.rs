@@ -14,7 +14,10 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use zms_core::metadata::name::{ClusterName, TopicName};
+use zms_core::{
+    metadata::name::{ClusterName, TopicName},
+    text::escaped,
+};
 
 use super::Migrator;
 use crate::registry::port::{RegistryError, SharedRegistry};
@@ -169,7 +172,8 @@ pub(super) async fn keep(
             },
             Err(RegistryError::Unavailable { .. }) => tokio::time::sleep(RETRY_INTERVAL).await,
             Err(error) => {
-                tracing::warn!(%subject, %error, "other operators will not see that this process runs it");
+                tracing::warn!(subject = %escaped(&subject), error = %escaped(&error),
+                    "other operators will not see that this process runs it");
                 break;
             }
         }

@@ -6,6 +6,7 @@ use zms_core::{
     migration::{
         BrokerAction, BrokerQuery, BrokerResponse, Coordinator, ObservedState, Refusal, ReplicationQuery,
     },
+    text::escaped,
 };
 
 use super::clusters::Clusters;
@@ -30,9 +31,9 @@ pub(super) async fn look_up(
         let response = clusters.inspect(&cluster, move |brokers, timeout| {
             brokers.is_replicated(&name, &high_watermarks, timeout)
         });
-        let response = response
-            .await
-            .inspect_err(|error| tracing::debug!(%topic, %error, "cannot check the replication"));
+        let response = response.await.inspect_err(
+            |error| tracing::debug!(%topic, error = %escaped(&error), "cannot check the replication"),
+        );
         return coordinator.replication_answered(response.unwrap_or(false));
     }
     let timestamps = Coordinator::timestamps_to_look_up(state, &queries);
@@ -46,7 +47,8 @@ pub(super) async fn look_up(
         match clusters.offsets_for_times(source, topic, timestamp_ms).await {
             Ok(offsets) => coordinator.found_time_offsets(state, timestamp_ms, &offsets),
             Err(error) => {
-                tracing::warn!(%topic, %error, "cannot resolve a group's consumeFrom; older records count as unread");
+                tracing::warn!(%topic, error = %escaped(&error),
+                    "cannot resolve a group's consumeFrom; older records count as unread");
             }
         }
     }

@@ -12,6 +12,7 @@ use tokio::{
 use zms_core::{
     metadata::name::TopicName,
     migration::{Blocker, Check, Phase},
+    text::escaped,
 };
 
 use super::{
@@ -355,7 +356,7 @@ impl Scheduler {
 /// Returns the refusal of a retry or dead-letter topic, marked for [`was_left_behind`].
 fn left_behind(topic: &TopicName, mut blockers: Vec<Blocker>) -> MigrationError {
     let reason = MigrationError::Refused(blockers.clone());
-    tracing::warn!(%topic, %reason, "the topic does not follow the topic of its group");
+    tracing::warn!(%topic, reason = %escaped(&reason), "the topic does not follow the topic of its group");
     let check = Check::block(LEFT_BEHIND, "it stays on its cluster", "migrate it before you switch that off");
     blockers.push(Blocker::Check(Box::new(check)));
     MigrationError::Refused(blockers)

@@ -18,6 +18,7 @@ use zms_core::{
     },
     routing::route::TopicRoute,
     stats::histogram::HistogramSnapshot,
+    text::escaped,
 };
 
 use super::{
@@ -314,7 +315,7 @@ impl Producers {
                 biased;
                 adopted = adoption => {
                     if let Err(error) = adopted {
-                        tracing::error!(%error, "adopting a route failed");
+                        tracing::error!(error = %escaped(&error), "adopting a route failed");
                     }
                 }
                 _ = ready_for_next => {}

@@ -5,6 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::{try_join, try_join_all};
 use tokio::time::Instant;
 use tracing::warn;
+use zms_core::text::escaped;
 
 use super::{
     broker::{Broker, QueueCounts},
@@ -116,7 +117,8 @@ impl Cluster {
             match self.layouts.write(topic, &stored, &layout).await {
                 Ok(false) => continue,
                 Err(error) if self.layouts.is_first_failure() => {
-                    warn!(cluster = %self.name, topic, %error, "only the name servers have the topic's layout");
+                    warn!(cluster = %self.name, topic, error = %escaped(&error),
+                        "only the name servers have the topic's layout");
                 }
                 Ok(true) | Err(_) => {}
             }

@@ -14,6 +14,7 @@ use zms_core::{
     metadata::{GroupMeta, TopicMeta, name::TopicName, path},
     migration::failover::ClientReport,
     routing::route::Source,
+    text::escaped,
 };
 
 use super::{
@@ -182,7 +183,7 @@ impl Entry {
             let is_change = status.route.is_some() && status.group_topics != topics;
             status.group_topics = topics;
             if is_change && let Some(reason) = self.unfollowed_change(status) {
-                tracing::warn!(entry = %self.target, "{reason}");
+                tracing::warn!(entry = %self.target, "{}", escaped(&reason));
             }
             status.answered |= route.source() == Source::Registry;
             status.route = Some(route.clone());

@@ -3,7 +3,7 @@
 use std::{fmt, sync::Arc};
 
 use tokio::sync::{oneshot, watch};
-use zms_core::{metadata::name::TopicName, routing::route::GroupRoute};
+use zms_core::{metadata::name::TopicName, routing::route::GroupRoute, text::escaped};
 
 use super::{
     entry::Entry, links::LinkWatch, migration_writer::MigrationWriter, peers::PeerReader, reconcile::RETRY,
@@ -110,7 +110,8 @@ pub(super) async fn unregister(router: Arc<Router>, entry: Arc<Entry>, tried: on
         match left {
             Err(RegistryError::Unavailable { .. }) if !session_ended => {}
             Err(error) if !matches!(error, RegistryError::Unavailable { .. } | RegistryError::Closed) => {
-                tracing::warn!(entry = %entry.target, %error, "cannot remove the registration; it expires with the session");
+                tracing::warn!(entry = %entry.target, error = %escaped(&error),
+                    "cannot remove the registration; it expires with the session");
                 return;
             }
             _ => return,

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use zms_core::{
     consumer::member_health::MemberHealth,
     migration::{AckedRanges, Write, Written, failover::ClientReport, registration::RegistrationData},
+    text::escaped,
 };
 
 use super::{
@@ -119,7 +120,7 @@ impl MigrationWriter for EntryWriter {
             let result = commit(&*router.registry, write).await;
             drop(permit);
             if let Err(error) = &result {
-                tracing::debug!(entry = %entry.target, %error, "migration write failed");
+                tracing::debug!(entry = %entry.target, error = %escaped(&error), "migration write failed");
             }
             router.mark_dirty(&entry);
             written(&result)
@@ -141,7 +142,8 @@ impl MigrationWriter for EntryWriter {
 pub(super) fn spawn_update(router: Arc<Router>, entry: Arc<Entry>) {
     router.clone().runtime.spawn(async move {
         if let Err(error) = update_registration(&router, &entry).await {
-            tracing::debug!(entry = %entry.target, %error, "cannot update the registration; retrying");
+            tracing::debug!(entry = %entry.target, error = %escaped(&error),
+                "cannot update the registration; retrying");
             router.mark_dirty(&entry);
         }
     });

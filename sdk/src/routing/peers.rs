@@ -14,6 +14,7 @@ use tokio::sync::Mutex;
 use zms_core::{
     consumer::assignor::Peer,
     metadata::{Format, GroupMeta, path::GROUPS},
+    text::escaped,
 };
 
 use super::{entry::Entry, router::Router, snapshot::Nodes};
@@ -55,7 +56,9 @@ impl PeerReader {
                     *known = listed;
                     drop(sender.try_send(known.values().flatten().copied().collect()));
                 }
-                Err(error) => tracing::debug!(path, %error, "cannot list the group's registrations"),
+                Err(error) => {
+                    tracing::debug!(path, error = %escaped(&error), "cannot list the group's registrations")
+                }
             }
             drop((known, sender));
             waker.wake();

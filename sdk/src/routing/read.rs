@@ -21,6 +21,7 @@ use zms_core::{
         resolve::{ClusterDescription, ClusterFault, Target, group_target, resolve_cluster, topic_target},
         route::{GroupRoute, Source, TopicRoute, Traffic},
     },
+    text::escaped,
 };
 
 use super::{
@@ -326,7 +327,8 @@ impl RouteReader<'_> {
     ) -> Result<Option<T>, ReadAbort> {
         let Err(ReadAbort::Refused(Rejection { fault, changed })) = read else { return read };
         if self.should_warn(path, changed.unwrap_or_default()) {
-            tracing::warn!(path, reason = %fault, "ignoring an unusable node that the migration refers to");
+            tracing::warn!(path, reason = %escaped(&fault),
+                "ignoring an unusable node that the migration refers to");
         }
         Ok(None)
     }

@@ -7,6 +7,7 @@ use zms_core::{
     backoff::Backoff,
     metadata::{name::TopicName, settings::backup_path},
     routing::route::Source,
+    text::escaped,
 };
 
 use super::{
@@ -155,7 +156,8 @@ impl Router {
         };
         if let RegistrationStatus::Refused(Some(error)) = &registered {
             self.counters.lock().failed_registrations += 1;
-            tracing::warn!(entry = %entry.target, %error, "cannot register; continuing unregistered");
+            tracing::warn!(entry = %entry.target, error = %escaped(&error),
+                "cannot register; continuing unregistered");
         }
         Ok(registered)
     }
@@ -220,7 +222,7 @@ impl Router {
         }
         if is_new && !adoption.is_empty() {
             tracing::warn!(
-                entry = %entry.target, reason = %rejection.fault, changed = ?rejection.changed,
+                entry = %entry.target, reason = %escaped(&rejection.fault), changed = ?rejection.changed,
                 "cannot use the registry's current data; keeping the last route"
             );
         }
@@ -241,7 +243,8 @@ impl Router {
         if connected {
             self.counters.lock().failed_reads += 1;
             if is_first {
-                tracing::warn!(entry = %entry.target, %error, "registry read failed; retrying");
+                tracing::warn!(entry = %entry.target, error = %escaped(&error),
+                    "registry read failed; retrying");
             }
         }
         connected

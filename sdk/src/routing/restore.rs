@@ -6,6 +6,7 @@ use zms_core::{
     metadata::{ClusterMeta, GroupMeta, path},
     migration::restore::{KeptRoute, RouteView, is_older, may_follow},
     routing::route::Source,
+    text::escaped,
 };
 
 use super::{
@@ -169,7 +170,8 @@ impl Router {
         };
         match registered.await {
             Err(error @ (RegistryError::Denied { .. } | RegistryError::Invalid { .. })) => {
-                tracing::warn!(entry = %entry.target, %error, "cannot publish the route that this client keeps");
+                tracing::warn!(entry = %entry.target, error = %escaped(&error),
+                    "cannot publish the route that this client keeps");
                 Ok(())
             }
             result => result,

@@ -21,6 +21,7 @@ use zms_core::{
         name::{ClusterName, TopicName},
     },
     migration::failover::TrialResult,
+    text::escaped,
 };
 
 use super::{entry::Entry, migration_writer::spawn_update, router::Router, watch_index::EntryId};
@@ -162,8 +163,9 @@ async fn read_standbys(
 impl Schedule {
     async fn read(&mut self, router: &Arc<Router>, entry: &Arc<Entry>) {
         let read = router.read_standby(&self.topic).await;
-        let read =
-            read.inspect_err(|error| tracing::debug!(topic = %self.topic, %error, "cannot read the standby"));
+        let read = read.inspect_err(
+            |error| tracing::debug!(topic = %self.topic, error = %escaped(&error), "cannot read the standby"),
+        );
         let (standby, paths) = read.unwrap_or_default();
         if standby.is_none() || standby != self.standby {
             publish(router, entry, None);
@@ -229,7 +231,7 @@ fn run(
         && let Some(error) = error
     {
         tracing::warn!(
-            entry = %entry.target, cluster = %standby.name, %error,
+            entry = %entry.target, cluster = %standby.name, error = %escaped(&error),
             "cannot use the topic's standby, so this client could not follow a failover"
         );
     }

@@ -5,6 +5,7 @@ use std::io::{self, IsTerminal, Write};
 
 use serde_json::Value;
 use tracing_subscriber::{EnvFilter, field::MakeExt, fmt::format::debug_fn};
+use zms_core::text::escaped;
 
 use crate::{
     context::Output,
@@ -61,7 +62,7 @@ pub(crate) fn init_logging(output: Output) {
     let colour =
         io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let fields = debug_fn(|writer, field, value| {
-        let value = escape(&details::shown(&format!("{value:?}")));
+        let value = escaped(&details::shown(&format!("{value:?}")));
         if field.name() == "message" { write!(writer, "{value}") } else { write!(writer, "{field}={value}") }
     });
     let logs = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(colour);

@@ -7,6 +7,7 @@ use tokio::{
     sync::Notify,
     time::{Instant, interval, sleep_until},
 };
+use zms_core::text::escaped;
 use zms_sdk::{
     Delivery, Outcome, RetryPolicy, Subscriber, Subscription, Zms,
     spi::Record,
@@ -120,7 +121,7 @@ impl Printing {
                     // The SDK replaces a failed client, and a topic may yet be created. The rest needs an
                     // operator.
                     if failure.kind != PersistentFailureKind::Fatal && failure.kind != PersistentFailureKind::UnknownTopic {
-                        let (subject, cluster, reason) = (&self.subject, failure.cluster, failure.reason);
+                        let (subject, cluster, reason) = (&self.subject, failure.cluster, escaped(&failure.reason));
                         return Err(CommandError::Refused(format!("{subject} on cluster {cluster}: {reason}")));
                     }
                 }
@@ -148,7 +149,7 @@ impl Printing {
             return Ok(());
         }
         let cluster = &inspection.cluster;
-        let reason = inspection.failure.as_deref().unwrap_or("timed out waiting for an assignment");
+        let reason = escaped(inspection.failure.as_deref().unwrap_or("timed out waiting for an assignment"));
         let (verb, subject) = (if self.is_member && !is_stalled { "join" } else { "read" }, &self.subject);
         Err(CommandError::Unavailable(format!("cannot {verb} {subject} on cluster {cluster}: {reason}")))
     }

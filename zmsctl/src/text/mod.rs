@@ -6,6 +6,7 @@ pub(crate) mod fold;
 use std::fmt::Write as _;
 
 use serde_json::{Map, Value};
+use zms_core::text::is_unprintable;
 pub(crate) use zms_core::text::plural;
 
 /// Says how many topics are in a place: `1 of 2 topics is on b`.
@@ -21,7 +22,7 @@ pub(crate) fn sanitize(text: &str) -> String {
 
 /// Replaces control characters, newlines and tabs included, so that a value stays within its line and column.
 fn on_one_line(text: &str) -> String {
-    text.chars().map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
+    text.chars().map(|char| if is_unprintable(char) { '\u{FFFD}' } else { char }).collect()
 }
 
 /// Formats bytes as lossy UTF-8, and absent bytes as `(null)`.
@@ -60,8 +61,7 @@ pub(crate) fn first_few(names: &[&str]) -> String {
 pub(crate) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for char in text.chars() {
-        let is_bidi = matches!(char, '\u{202A}'..='\u{202E}' | '\u{2066}'..='\u{2069}');
-        if is_bidi || (char.is_control() && !matches!(char, '\n' | '\t')) {
+        if is_unprintable(char) && !matches!(char, '\n' | '\t') {
             // Writing to a string cannot fail.
             let _ = write!(escaped, "\\u{:04x}", u32::from(char));
         } else {

@@ -101,7 +101,10 @@ fn dead_letters_show_their_payloads_only_with_the_flag() {
     let is_read = |data: &Value| data["letters"].as_array().unwrap().len() == 50;
 
     let plain = await_data(&Server::start(&fixture.operator), &path, is_read);
-    assert!(plain["isPartial"] == true && plain["letters"][0]["error"] == "(zmsctl dlq list shows the error)", "{plain}");
+    assert!(
+        plain["isPartial"] == true && plain["letters"][0]["error"] == "(zmsctl dlq list shows the error)",
+        "{plain}"
+    );
     assert!(!plain.to_string().contains("onerror") && !plain.to_string().contains(r#""ada""#), "{plain}");
 
     let server = Server::spawn(Server::command(&fixture.operator).arg("--show-payloads"));

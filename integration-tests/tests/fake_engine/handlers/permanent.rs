@@ -27,8 +27,7 @@ async fn an_undecodable_message_is_dead_lettered_at_once_with_its_cause() {
     let sub = sub.await.unwrap();
     eventually("all are done", || cluster.committed(0) == Some(257)).await;
     assert_eq!(seen.all(), (0..256).map(|offset| (offset, offset)).collect::<Vec<_>>());
-    let cause =
-        "cannot decode the payload as u8: invalid value: integer, expected u8 at line 1 column 3";
+    let cause = "cannot decode the payload as u8: invalid value: integer, expected u8 at line 1 column 3";
     assert_eq!(letters.all(), [(256, 1, cause.to_owned())]);
     assert_eq!(log.lines(cause), 1);
     sub.shutdown(TIMEOUT).await.unwrap();

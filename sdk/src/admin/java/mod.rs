@@ -9,6 +9,7 @@ use zms_core::{
         name::{ClusterName, GroupName, TopicName},
     },
     migration::{Check, CheckStatus},
+    text::escaped,
 };
 
 use super::{Admin, entry_name::EntryName, error::AdminError, store::clusters_of};
@@ -227,7 +228,7 @@ impl Admin {
             if status == CheckStatus::Block {
                 return Err(AdminError::BreaksJava { reason: detail, remedy });
             }
-            tracing::warn!(%entry, remedy, "{detail}");
+            tracing::warn!(%entry, remedy, "{}", escaped(&detail));
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use tracing::warn;
 use zms_core::{
     backoff::Backoff,
     metadata::name::{GroupName, TopicName, shell_quoted},
+    text::escaped,
 };
 
 use super::context::{PollStatus, RegistryProbe, SubscriptionContext};
@@ -150,7 +151,7 @@ impl FailureTopics {
             let retries = self.unread_retry_topic(&current).filter(|_| is_member);
             let dead_letters = self.other_dead_letter_topic(&current);
             for reason in retries.iter().chain(&dead_letters) {
-                warn!(group = %context.group, "{reason}");
+                warn!(group = %context.group, "{}", escaped(&reason));
             }
             let retries = retries.map(|reason| Cause::RetryTopic { reason });
             let dead_letters = dead_letters.map(|reason| Cause::DeadLetterTopic { reason });
@@ -214,7 +215,7 @@ impl Purpose {
     fn report(&self, topic: &TopicName, error: &str, context: &SubscriptionContext) {
         let reason = format!("cannot send {} to {topic}: {error}", self.what);
         if (self.problem)(&mut context.view()).replace(reason.clone()).is_none() {
-            warn!(group = %context.group, "{reason}");
+            warn!(group = %context.group, "{}", escaped(&reason));
         }
     }
 }
@@ -227,6 +228,6 @@ fn report_missing(context: &SubscriptionContext, topic: &TopicName) {
         shell_quoted(&context.group)
     );
     if context.view().dead_letter_topic.replace(reason.clone()).is_none() {
-        warn!(group = %context.group, "{reason}");
+        warn!(group = %context.group, "{}", escaped(&reason));
     }
 }

@@ -7,6 +7,7 @@ use zms_core::{
     metadata::name::ClusterName,
     migration::ClusterPlacement,
     routing::cutover::{ClientTarget, DrainOutcome},
+    text::escaped,
 };
 
 use super::{
@@ -73,7 +74,8 @@ impl ClientDriver {
 
     fn report_missed(&self, cluster: &ClusterName, records: Option<i64>, reason: &str) {
         self.count_abandoned(records);
-        error!(topic = %self.context.group, %cluster, records, "the reader may miss records of this cluster: {reason}");
+        error!(topic = %self.context.group, %cluster, records,
+            "the reader may miss records of this cluster: {}", escaped(&reason));
     }
 
     pub(super) fn count_abandoned(&self, records: Option<i64>) {

@@ -12,6 +12,7 @@ use zms_core::{
     metadata::{ClusterSpec, name::TopicName},
     migration::ActiveMigration,
     routing::route::GroupRoute,
+    text::escaped,
 };
 
 use super::client::ClientDriver;
@@ -71,7 +72,9 @@ impl DrainLagMonitor {
                 find_gaps(&*engine, &cluster, &topic, ranges)
             });
             self.gap_check = check
-                .inspect_err(|error| warn!(%error, "cannot start a thread to check for offset gaps"))
+                .inspect_err(
+                    |error| warn!(error = %escaped(&error), "cannot start a thread to check for offset gaps"),
+                )
                 .ok();
         }
     }

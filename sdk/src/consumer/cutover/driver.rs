@@ -20,6 +20,7 @@ use zms_core::{
         },
         route::GroupRoute,
     },
+    text::escaped,
 };
 
 use super::{
@@ -366,7 +367,8 @@ impl CutoverDriver {
         match SecondaryConsumer::start(&self.client, state, target) {
             Ok(secondary) => self.secondary = Some(secondary),
             Err(error) => {
-                error!(%cluster, %error, "cannot start a thread for the secondary consumer; retrying");
+                error!(%cluster, error = %escaped(&error),
+                    "cannot start a thread for the secondary consumer; retrying");
                 self.machine.handle_secondary_failure(self.started.elapsed());
             }
         }

@@ -17,6 +17,7 @@ use zms_core::{
         cutover::{DrainCondition, GroupOffsets, OffsetsQuery, PartitionOffsets, same_cluster},
         route::GroupRoute,
     },
+    text::escaped,
 };
 
 use super::client::{ClientDriver, ClientState};
@@ -148,7 +149,8 @@ impl OffsetsReader {
             (reading, connections)
         };
         BackgroundQuery::once("zms-offsets", self.waker.clone(), read).inspect_err(|error| {
-            warn!(group = %self.route.group, %error, "cannot start a thread to read the group's offsets");
+            warn!(group = %self.route.group, error = %escaped(&error),
+                "cannot start a thread to read the group's offsets");
         })
     }
 

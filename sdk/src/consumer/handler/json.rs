@@ -23,7 +23,11 @@ impl Delivery {
             Some(payload) => ("the payload", payload),
         };
         serde_json::from_slice(json).map_err(|error| {
-            PermanentError::new(format!("cannot decode {what} as {}: {}", type_name::<T>(), without_values(&error)))
+            PermanentError::new(format!(
+                "cannot decode {what} as {}: {}",
+                type_name::<T>(),
+                without_values(&error)
+            ))
         })
     }
 }

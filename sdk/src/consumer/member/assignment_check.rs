@@ -9,7 +9,7 @@ use std::{
 
 use crossbeam_channel::TryRecvError;
 use tracing::{debug, warn};
-use zms_core::backoff::Backoff;
+use zms_core::{backoff::Backoff, text::escaped};
 
 use super::{REQUEST_TIMEOUT, start_offset_lookup::LookupClientFactory, temporary_member::start_rebalance};
 use crate::{
@@ -155,11 +155,12 @@ impl AssignmentCheck {
     }
 
     fn handle_failure(&mut self, error: &EngineError, assigned: &AssignedPartitions) {
-        debug!(group = %assigned.origin.group, %error, "cannot check the group's assignment");
+        debug!(group = %assigned.origin.group, error = %escaped(&error),
+            "cannot check the group's assignment");
         self.timer.fail(Instant::now());
         if self.timer.failures() == MAX_FAILURES {
             let reason = format!("cannot check that every partition has an owner: {error}");
-            warn!(group = %assigned.origin.group, "{reason}");
+            warn!(group = %assigned.origin.group, "{}", escaped(&reason));
             assigned
                 .assignment_problem
                 .lock()

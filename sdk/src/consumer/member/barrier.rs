@@ -10,6 +10,7 @@ use tracing::warn;
 use zms_core::{
     migration::{ActiveMigration, Barrier, ConsumerBarriers},
     routing::route::GroupRoute,
+    text::escaped,
 };
 
 use super::{added_partitions::AddedPartitions, barrier_check::BarrierCheck};
@@ -71,7 +72,10 @@ impl BarrierGate {
         {
             self.check = new_check(self.barriers.pending().to_vec())
                 .start()
-                .inspect_err(|error| warn!(%error, "cannot start a thread to read the group's offsets"))
+                .inspect_err(|error| {
+                    warn!(error = %escaped(&error),
+                    "cannot start a thread to read the group's offsets")
+                })
                 .ok();
             self.check_retry.fail(Instant::now());
         }

@@ -7,6 +7,7 @@ use std::{
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, bounded};
 use tracing::warn;
+use zms_core::text::escaped;
 
 use super::{Member, REQUEST_TIMEOUT};
 use crate::{
@@ -76,7 +77,8 @@ impl ClosingClients {
             drop(closed);
         });
         if let Err(error) = spawned {
-            warn!(%error, "cannot start a thread to close a consumer client; dropped it instead");
+            warn!(error = %escaped(&error),
+                "cannot start a thread to close a consumer client; dropped it instead");
         }
         let mut closing = ClosingClient { ended, awaited_until: None };
         closing.wait(deadline);

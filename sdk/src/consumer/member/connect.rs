@@ -11,6 +11,7 @@ use zms_core::{
     consumer::assignor::Negotiation,
     metadata::property::{Scope, screen},
     routing::cutover::ClientTarget,
+    text::escaped,
 };
 
 use super::{
@@ -134,7 +135,8 @@ impl Connecting {
         for dropped in
             screen(Scope::Consumer, &route.consumer).1.into_iter().chain(usable(route, &options.properties).1)
         {
-            warn!(group = %route.group, %dropped, "the registry has a consumer setting that is not used");
+            warn!(group = %route.group, dropped = %escaped(&dropped),
+                "the registry has a consumer setting that is not used");
         }
         let mut spec = consumer_spec(route, options, &mode)?;
         adjust(&mut spec);

@@ -13,6 +13,7 @@ use tracing::{debug, warn};
 use zms_core::{
     consumer::assignor::{Assignor, GroupFacts, Peer},
     metadata::{ClusterSpec, Format},
+    text::escaped,
 };
 
 use crate::{
@@ -74,9 +75,10 @@ impl GroupLookup {
                 }
                 let (waker, query) = (query.waker.clone(), query.clone());
                 let thread = BackgroundQuery::once("zms-assignor", waker, move || query.ask_brokers(facts))
-                    .inspect_err(
-                        |error| warn!(%error, "cannot start a thread to look up the group's assignor"),
-                    );
+                    .inspect_err(|error| {
+                        warn!(error = %escaped(&error),
+                            "cannot start a thread to look up the group's assignor")
+                    });
                 *self.0 = Stage::Describing(thread.ok());
                 self.poll()
             }
@@ -126,7 +128,8 @@ impl GroupQuery {
     fn describe(&self, cluster: &Arc<ClusterSpec>) -> Option<GroupDescription> {
         let spec = ConsumerSpec { cluster: Arc::clone(cluster), ..self.spec.clone() };
         self.engine.describe_group(&spec, DESCRIBE_TIMEOUT).unwrap_or_else(|error| {
-            debug!(group = %spec.group, cluster = %cluster.name, %error, "cannot describe the group");
+            debug!(group = %spec.group, cluster = %cluster.name, error = %escaped(&error),
+                "cannot describe the group");
             None
         })
     }

@@ -31,6 +31,7 @@ use tracing::{debug, info, warn};
 use zms_core::{
     consumer::backpressure::Watermarks,
     routing::{cutover::ClientTarget, route::GroupRoute},
+    text::escaped,
 };
 
 use self::{
@@ -376,7 +377,8 @@ impl Member {
             self.assigned.stop_all();
         };
         self.assigned.shared.stats.failed_final_commits.increment();
-        warn!(group = %self.target.route.group, cluster = %self.target.route.cluster.name, %error,
+        warn!(group = %self.target.route.group, cluster = %self.target.route.cluster.name,
+            error = %escaped(&error),
               "final commit failed; messages handled since the previous commit will be redelivered");
     }
 
@@ -454,7 +456,8 @@ impl Member {
         }
         match polled.err().or_else(|| self.assigned.take_error()) {
             Some(error) if self.errors.take(&error, Instant::now()) => {
-                warn!(%group, %cluster, %error, "client reports an error; polling continues");
+                warn!(%group, %cluster, error = %escaped(&error),
+                    "client reports an error; polling continues");
             }
             Some(_) => self.pacing.back_off(),
             None => self.check_recovery(),
@@ -474,11 +477,11 @@ impl Member {
                 self.recovery.reset(now);
                 if let Some((error, count)) = self.errors.end() {
                     let (group, cluster) = (&self.target.route.group, &self.target.route.cluster.name);
-                    info!(%group, %cluster, %error, count, "client has recovered");
+                    info!(%group, %cluster, error = %escaped(&error), count, "client has recovered");
                 }
             }
             Err(error) => {
-                debug!(%error, "client has not recovered yet");
+                debug!(error = %escaped(&error), "client has not recovered yet");
                 self.recovery.fail(Instant::now());
             }
         }

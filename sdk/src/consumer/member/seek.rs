@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use tracing::{debug, info};
+use zms_core::text::escaped;
 
 use super::REQUEST_TIMEOUT;
 use crate::{
@@ -76,7 +77,8 @@ pub(super) fn reposition_client(
     }
     for (partition, offset) in pending {
         if let Err(error) = control.seek(partition, Start::At(offset), REQUEST_TIMEOUT) {
-            debug!(cluster = %assigned.origin.cluster, partition, offset, %error, "seek failed; retrying");
+            debug!(cluster = %assigned.origin.cluster, partition, offset, error = %escaped(&error),
+                "seek failed; retrying");
             retry.fail(Instant::now());
             return;
         }

@@ -7,7 +7,10 @@ use std::{
 
 use tokio::runtime::Handle;
 use tracing::{error, info};
-use zms_core::consumer::start_offset::{StartOffset, StartQuery};
+use zms_core::{
+    consumer::start_offset::{StartOffset, StartQuery},
+    text::excerpt,
+};
 
 use super::REQUEST_TIMEOUT;
 use crate::{
@@ -111,7 +114,8 @@ fn awaits_offset(state: &PartitionState) -> bool {
 
 fn report(assigned: &AssignedPartitions, partitions: Vec<i32>, reason: &str) {
     let Origin { group, cluster, topic, .. } = &*assigned.origin;
-    error!(%group, %cluster, %topic, ?partitions, reason, "partitions stay paused until they have their start offsets");
+    error!(%group, %cluster, %topic, ?partitions, reason = excerpt(reason),
+        "partitions stay paused until they have their start offsets");
     let reason = format!("the callback for start offsets: {reason}");
     *assigned.stored_offsets_problem.lock() = Some(Cause::AssignmentCallback { partitions, reason });
 }

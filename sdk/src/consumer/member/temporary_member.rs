@@ -13,6 +13,7 @@ use std::{
 };
 
 use tracing::warn;
+use zms_core::text::escaped;
 
 use super::start_offset_lookup::LookupClientFactory;
 use crate::{
@@ -33,7 +34,7 @@ pub(super) fn start_rebalance(clients: &LookupClientFactory) -> Option<Backgroun
             warn!(%group, %topic, error, "cannot start a rebalance");
         }
     })
-    .inspect_err(|error| warn!(%error, "cannot start a thread for a rebalance"))
+    .inspect_err(|error| warn!(error = %escaped(&error), "cannot start a thread for a rebalance"))
     .ok()
 }
 

@@ -17,6 +17,7 @@ use zms_core::{
         unregistered,
     },
     migration::ConfigFence,
+    text::escaped,
 };
 
 use super::start_offset_lookup::LookupClientFactory;
@@ -76,7 +77,10 @@ impl TopicSettingsCheck {
                 let waker = assigned.shared.wakeup.waker();
                 let read = move || describe(&clients, &topic, store.as_deref());
                 self.query = BackgroundQuery::once("zms-settings", waker, read)
-                    .inspect_err(|error| warn!(%error, "cannot start a thread to check the topic's settings"))
+                    .inspect_err(|error| {
+                        warn!(error = %escaped(&error),
+                        "cannot start a thread to check the topic's settings")
+                    })
                     .ok();
             }
             return;
@@ -114,7 +118,7 @@ impl TopicSettingsCheck {
         });
         let previous = std::mem::replace(&mut *assigned.fence_problem.lock(), problem.clone());
         if let (None, Some(problem)) = (previous, problem) {
-            warn!(%group, "{problem}");
+            warn!(%group, "{}", escaped(&problem));
         }
         self.timer.reset(Instant::now() + if is_fenced { FAULTY_INTERVAL } else { jittered(INTERVAL) });
     }
@@ -145,7 +149,7 @@ impl TopicSettingsCheck {
             setting_faults(partitions, &settings.unwrap_or_default()).into_iter().map(describe).collect();
         if store.set_setting_faults(&faults) {
             for fault in &faults {
-                warn!(%group, "{fault}");
+                warn!(%group, "{}", escaped(&fault));
             }
         }
         self.timer.reset(Instant::now() + if faults.is_empty() { INTERVAL } else { FAULTY_INTERVAL });

@@ -12,7 +12,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tracing::{error, warn};
-use zms_core::backoff::Backoff;
+use zms_core::{backoff::Backoff, text::excerpt};
 
 use super::{assigned::SubscriptionShared, release::CHECK_INTERVAL};
 use crate::consumer::{
@@ -216,7 +216,8 @@ impl AssignmentNotifier {
             AssignmentKind::Revoked => "the partitions are released without a final commit",
             AssignmentKind::Lost => "it is not called again",
         };
-        error!(%group, %cluster, %topic, ?partitions, ?kind, reason, "the assignment callback failed; {effect}");
+        error!(%group, %cluster, %topic, ?partitions, ?kind, reason = excerpt(reason),
+            "the assignment callback failed; {effect}");
     }
 
     fn report_if_stuck(&self, task: &CallbackTask, partitions: &[i32]) {

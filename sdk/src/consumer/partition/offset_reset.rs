@@ -3,9 +3,12 @@
 use std::ops::Range;
 
 use tracing::{debug, warn};
-use zms_core::consumer::{
-    commit_metadata::{CommitContext, TopicId},
-    start_offset::{StartNotice, StartOffset, StartQuery},
+use zms_core::{
+    consumer::{
+        commit_metadata::{CommitContext, TopicId},
+        start_offset::{StartNotice, StartOffset, StartQuery},
+    },
+    text::escaped,
 };
 
 use super::{
@@ -140,7 +143,9 @@ pub(crate) fn reset_for_new_topic(assigned: &AssignedPartitions, control: &dyn C
           "the topic was deleted and created again; its unhandled records are lost, and the new log is read from its beginning");
     match control.commit(&offsets) {
         Ok(()) => offsets.iter().for_each(|_| count_rewind(assigned)),
-        Err(error) => debug!(%group, %error, "commit failed; the next assignment resets the offsets"),
+        Err(error) => {
+            debug!(%group, error = %escaped(&error), "commit failed; the next assignment resets the offsets")
+        }
     }
 }
 

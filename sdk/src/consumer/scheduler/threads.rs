@@ -9,6 +9,7 @@ use std::{
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use tracing::warn;
+use zms_core::text::escaped;
 
 use super::{
     state::State,
@@ -123,7 +124,8 @@ impl Scheduler {
         for started in 0..count {
             let Err(error) = self.start_thread("zms-poll", Self::run_tasks) else { continue };
             if let Some(not_logged) = self.spawn_failure_log.pass() {
-                warn!(%error, not_logged, "cannot start another poll thread; subscriptions may delay each other");
+                warn!(error = %escaped(&error), not_logged,
+                    "cannot start another poll thread; subscriptions may delay each other");
             }
             thread::sleep(SPAWN_BACKOFF);
             return count - started;

@@ -36,7 +36,12 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_WRITE_INTERVAL: Duration = Duration::from_secs(16);
 
 /// Publishes the health of the subscription's topic at `index` until the subscription stops.
-pub(super) fn publish(control: SubscriptionControl, index: usize, writer: Arc<dyn MigrationWriter>, with_errors: bool) {
+pub(super) fn publish(
+    control: SubscriptionControl,
+    index: usize,
+    writer: Arc<dyn MigrationWriter>,
+    with_errors: bool,
+) {
     crate::util::runtime::background().spawn(async move {
         let context = &control.0[index];
         let mut reporter = Reporter { with_errors, ..Reporter::default() };
@@ -111,7 +116,8 @@ impl Reporter {
             }
             Health::Failed { failure } => {
                 let may_quote = failure.kind == PersistentFailureKind::Ended;
-                problems.push(MemberProblem { may_quote, ..problem(&name(&failure.kind), &[], &failure.reason) });
+                problems
+                    .push(MemberProblem { may_quote, ..problem(&name(&failure.kind), &[], &failure.reason) });
             }
             Health::Stopped { fault: Some(fault) } => {
                 let may_quote = matches!(fault, Fault::Service { .. } | Fault::WorkerLost { .. });
@@ -203,7 +209,11 @@ fn describe(cause: &Cause, context: &SubscriptionContext) -> Vec<MemberProblem> 
     let is_emptied =
         partitions.is_empty() && matches!(cause, Cause::Blocked { .. } | Cause::NoProgress { .. });
     let may_quote = matches!(cause, Cause::AssignmentCallback { .. });
-    if is_emptied { Vec::new() } else { vec![MemberProblem { may_quote, ..problem(&name, partitions, reason) }] }
+    if is_emptied {
+        Vec::new()
+    } else {
+        vec![MemberProblem { may_quote, ..problem(&name, partitions, reason) }]
+    }
 }
 
 fn message_of(problem: &MemberProblem) -> Option<(i32, i64)> {

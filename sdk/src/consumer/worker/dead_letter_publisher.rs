@@ -8,7 +8,7 @@ use std::{
 use tracing::warn;
 use zms_core::{
     metadata::name::{GroupName, TopicName},
-    text::{excerpt, plural},
+    text::{escaped, excerpt, plural},
 };
 
 use super::retry_store::RetryStore;
@@ -151,7 +151,7 @@ impl DeadLetterPublisher {
                         } else {
                             "dead letter not sent; retrying, and the message stays blocked until then"
                         };
-                        log_of!(error, &delivery, %reason, not_logged, "{text}");
+                        log_of!(error, &delivery, reason = %escaped(&reason), not_logged, "{text}");
                     }
                 }
             }

@@ -5,7 +5,10 @@ use std::{io, num::NonZeroUsize, sync::Arc, time::Instant};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tracing::{debug, warn};
-use zms_core::consumer::run_queue::{RunQueue, WorkerHandle};
+use zms_core::{
+    consumer::run_queue::{RunQueue, WorkerHandle},
+    text::escaped,
+};
 
 use super::{
     batch_slice::{BatchSlice, Entry},
@@ -128,7 +131,8 @@ impl PoolState {
             Ok(()) => debug!(workers, "adapted the number of workers to handler latency"),
             Err(error) => {
                 if let Some(not_logged) = self.spawn_failure_log.pass() {
-                    warn!(workers, %error, not_logged, "cannot start another worker thread");
+                    warn!(workers, error = %escaped(&error), not_logged,
+                        "cannot start another worker thread");
                 }
             }
         }

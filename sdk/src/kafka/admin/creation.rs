@@ -3,6 +3,7 @@
 use std::{thread, time::Duration};
 
 use rdkafka::types::RDKafkaErrorCode as Code;
+use zms_core::text::escaped;
 
 use super::{KafkaAdmin, throttle::Waiting};
 use crate::{
@@ -64,7 +65,8 @@ impl KafkaAdmin {
             }
             thread::sleep(POLL_INTERVAL);
         }
-        tracing::debug!(topic = %topic.topic, %error, "another request has created the topic");
+        tracing::debug!(topic = %topic.topic, error = %escaped(&error),
+            "another request has created the topic");
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zms_core::metadata::ClusterSpec;
+use zms_core::{metadata::ClusterSpec, text::escaped};
 
 use super::{
     KafkaAdmin,
@@ -71,7 +71,8 @@ impl IdentityCheck {
                 return Err(OpenError::OtherCluster { cluster: cluster.name.to_string(), stated, found });
             }
             Err(error) => {
-                tracing::warn!(cluster = %cluster.name, %error, "cannot verify the cluster id");
+                tracing::warn!(cluster = %cluster.name, error = %escaped(&error),
+                    "cannot verify the cluster id");
                 None
             }
         };

@@ -9,6 +9,7 @@ use zms_core::{
         Mode,
         failover::{ClusterState, Decision},
     },
+    text::escaped,
 };
 
 use super::topics::Topic;
@@ -159,13 +160,13 @@ pub(super) struct Events(VecDeque<ControllerEvent>);
 impl Events {
     pub(super) fn push(&mut self, topic: Option<&TopicName>, text: String) {
         let subject = topic.map_or_default(|topic| format!("topic {topic}: "));
-        tracing::info!(target: "zms_sdk::controller", "{subject}{text}");
+        tracing::info!(target: "zms_sdk::controller", "{subject}{}", escaped(&text));
         self.keep(topic, text);
     }
 
     /// Like [`Self::push`], for an event that needs an operator's attention.
     pub(super) fn warn(&mut self, topic: &TopicName, text: String) {
-        tracing::warn!(target: "zms_sdk::controller", "topic {topic}: {text}");
+        tracing::warn!(target: "zms_sdk::controller", "topic {topic}: {}", escaped(&text));
         self.keep(Some(topic), text);
     }
 

@@ -7,6 +7,7 @@ use tokio::sync::watch;
 use zms_core::{
     metadata::name::TopicName,
     migration::{Blocker, Check, Warning},
+    text::escaped,
 };
 
 use super::{Action, CHECK, Covered, Selection, was_left_behind};
@@ -155,7 +156,7 @@ impl Migrator {
             checks.push(stays(&topic, format!("{topic} has not followed: {reason}")));
         }
         for check in checks {
-            tracing::warn!(%topic, "{}", check.detail);
+            tracing::warn!(%topic, "{}", escaped(&check.detail));
             progress.send_modify(|progress| progress.warnings.push(Warning::Check(Box::new(check))));
         }
         result.and_then(|report| failure.map_or(Ok(report), Err))

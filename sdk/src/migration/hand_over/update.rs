@@ -8,6 +8,7 @@ use zms_core::{
         BrokerAction,
         hand_over::{CopyState, PlainGroup, Position, Route, Start},
     },
+    text::escaped,
 };
 
 use super::{
@@ -144,7 +145,8 @@ impl Inquiry<'_> {
             Err(error) if due.is_empty() && error.kind == FailureKind::Denied => return Ok(false),
             Err(error) => {
                 let cluster = &position.cluster;
-                tracing::warn!(%topic, %group, %cluster, %error, "cannot commit a plain group's offsets");
+                tracing::warn!(%topic, %group, %cluster, error = %escaped(&error),
+                    "cannot commit a plain group's offsets");
                 return Ok(false);
             }
         }
@@ -194,7 +196,7 @@ impl Inquiry<'_> {
         };
         if let Err(error) = self.shared.clusters.turn().await.act(self.topic, join).await {
             // This is usual if the group's own consumers, or the migration of another topic, came first.
-            tracing::debug!(topic = %self.topic, %group, %error, "cannot join the group");
+            tracing::debug!(topic = %self.topic, %group, error = %escaped(&error), "cannot join the group");
         }
     }
 
@@ -206,7 +208,8 @@ impl Inquiry<'_> {
             && stored.is_some()
             && let Err(error) = store::write(self.shared, self.topic, stored.as_ref(), Some(group)).await
         {
-            tracing::debug!(topic = %self.topic, group = group.name, %error, "cannot store the group");
+            tracing::debug!(topic = %self.topic, group = group.name, error = %escaped(&error),
+                "cannot store the group");
         }
     }
 }

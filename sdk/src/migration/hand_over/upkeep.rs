@@ -15,6 +15,7 @@ use tokio::{
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::{Mode, Record},
+    text::escaped,
 };
 
 use super::inquiry::Inquiry;
@@ -111,6 +112,6 @@ async fn round(migrator: &Migrator, mut topics: BTreeMap<TopicName, Option<Clust
 
 pub(in crate::migration) fn log(topic: &TopicName, result: Result<(), MigrationError>) {
     if let Err(error) = result {
-        tracing::warn!(%topic, %error, "cannot update the plain groups");
+        tracing::warn!(%topic, error = %escaped(&error), "cannot update the plain groups");
     }
 }

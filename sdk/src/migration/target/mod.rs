@@ -19,6 +19,7 @@ use zms_core::{
         Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, ConfigFence, Mode,
         ObservedState, Record, Step, is_fence_config,
     },
+    text::escaped,
 };
 
 use self::{compare::Comparison, defaults::TopicDefaults, definition::Definition};
@@ -315,7 +316,7 @@ pub(super) async fn create_broadcast_groups(
             let block = Check::block(TOPIC, detail, doctor(target));
             return Err(MigrationError::Refused(vec![Blocker::Check(Box::new(block))]));
         }
-        tracing::warn!(%topic, "{detail}; its Java consumers receive nothing until it exists");
+        tracing::warn!(%topic, "{}; its Java consumers receive nothing until it exists", escaped(&detail));
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use zms_core::{
         path,
     },
     migration::{GroupRecord, GroupState, NodeState, ObservedConsumers, ObservedState, Phase, Versioned},
+    text::escaped,
 };
 
 use super::{
@@ -61,7 +62,8 @@ impl ConsumerObserver {
                     state.parts.insert(group, NodeState::There(Versioned::new(value, version + 1)));
                 }
                 Err(error) => {
-                    tracing::debug!(%topic, %group, %error, "cannot store the group's consumers yet");
+                    tracing::debug!(%topic, %group, error = %escaped(&error),
+                        "cannot store the group's consumers yet");
                 }
             }
         }

@@ -18,6 +18,7 @@ use tokio::{
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     routing::resolve::PRODUCER_EXPIRATION_PROPERTY,
+    text::escaped,
 };
 
 use super::{
@@ -121,7 +122,8 @@ impl ClientCache {
             client.set_connections(connections);
             if adapts_linger && let Err(error) = client.adapt_linger() {
                 let cluster = &spec.cluster.name;
-                tracing::warn!(%cluster, %error, "cannot start a thread, so every message waits for linger.ms");
+                tracing::warn!(%cluster, error = %escaped(&error),
+                    "cannot start a thread, so every message waits for linger.ms");
             }
             Ok(client)
         };
@@ -142,7 +144,8 @@ impl ClientCache {
             let error = entry.client.get().and_then(|client| client.fatal());
             let reason =
                 error.map_or_else(|| "the client rejected a record".to_owned(), |error| error.reason);
-            tracing::error!(cluster = %entry.key.cluster.name, %reason, "replacing a producer client after a fatal error");
+            tracing::error!(cluster = %entry.key.cluster.name, reason = %escaped(&reason),
+                "replacing a producer client after a fatal error");
             self.spawn_close(entry, Duration::ZERO);
         }
         !failed.is_empty()
@@ -183,7 +186,9 @@ impl ClientCache {
         for closing in clients.into_iter().map(close).collect::<Vec<_>>() {
             match timeout_at(deadline() + CLOSE_GRACE, closing).await {
                 Ok(Ok(_purged)) => {}
-                Ok(Err(error)) => tracing::error!(%error, "closing a producer client failed"),
+                Ok(Err(error)) => {
+                    tracing::error!(error = %escaped(&error), "closing a producer client failed")
+                }
                 Err(_) => {
                     tracing::error!("a producer client overran its deadline and closes in the background");
                 }

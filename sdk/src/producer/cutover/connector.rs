@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use zms_core::{
     metadata::{ClusterSpec, name::ClusterName, property::drop_refused},
     routing::route::TopicRoute,
+    text::escaped,
 };
 
 use super::batch_limit::BatchLimit;
@@ -226,7 +227,8 @@ impl Connector {
         overrides.extend(route.producer.get(PARTITIONER).map(|name| (PARTITIONER.to_owned(), name.clone())));
         let config = apply(&overrides, &|_| ())?;
         for dropped in invalid {
-            tracing::warn!(%topic, %dropped, "ignoring an invalid producer setting in the registry");
+            tracing::warn!(%topic, dropped = %escaped(&dropped),
+                "ignoring an invalid producer setting in the registry");
         }
         Ok(config)
     }

@@ -18,6 +18,7 @@ use zms_core::{
         cutover::same_cluster,
         route::{TopicRoute, Traffic},
     },
+    text::escaped,
 };
 
 use super::{
@@ -292,7 +293,8 @@ impl Cutover {
         };
         if !is_logged {
             self.pipeline.shared.counters.unusable.increment();
-            tracing::error!(topic = %self.pipeline.name, %cluster, %reason, keeps_old_client, "no client can be opened");
+            tracing::error!(topic = %self.pipeline.name, %cluster, reason = %escaped(&reason),
+                keeps_old_client, "no client can be opened");
         }
         match previous {
             Some(previous) => self.switch_to(state, previous).await,

@@ -11,6 +11,7 @@ use zms_core::{
     metadata::name::{ClusterName, TopicName},
     producer::pool::{ClusterUse, Usage},
     stats::statistics,
+    text::escaped,
 };
 
 use super::waits::{SendWaits, WaitMeters, WaitTimes, micros};
@@ -50,7 +51,7 @@ impl Counters {
         if !statistics::is_internal(topic)
             && let Some(suppressed) = self.failure_log.pass()
         {
-            tracing::warn!(topic, %error, suppressed, "a send has failed");
+            tracing::warn!(topic, error = %escaped(&error), suppressed, "a send has failed");
         }
     }
 

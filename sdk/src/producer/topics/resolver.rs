@@ -16,7 +16,7 @@ use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::timeout,
 };
-use zms_core::{backoff::Backoff, metadata::name::TopicName};
+use zms_core::{backoff::Backoff, metadata::name::TopicName, text::escaped};
 
 use super::{
     table::TopicTable,
@@ -220,7 +220,8 @@ impl Resolver {
             Err(error) => {
                 let LookupState { attempt, is_persistent, .. } = *state.borrow();
                 if is_persistent {
-                    tracing::warn!(topic = %pipeline.name, %error, "cannot resolve the topic; retrying");
+                    tracing::warn!(topic = %pipeline.name, error = %escaped(&error),
+                        "cannot resolve the topic; retrying");
                 }
                 // Removed first, so that a caller that sees the error no longer finds the topic in the status.
                 let is_over = self.remove_if(lookup, |state| !state.is_persistent && !state.is_requested());

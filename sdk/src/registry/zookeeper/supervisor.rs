@@ -7,6 +7,7 @@ use futures_util::future::{join_all, select_all};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
+use zms_core::text::escaped;
 use zookeeper_client::SessionInfo;
 
 use super::{
@@ -143,9 +144,9 @@ impl Supervisor {
     fn failed(&self, error: &RegistryError) {
         let is_first = self.shared.failure.send_replace(Some(error.clone())).is_none();
         if is_first {
-            warn!(%error, "cannot connect to ZooKeeper; retrying");
+            warn!(error = %escaped(&error), "cannot connect to ZooKeeper; retrying");
         } else {
-            debug!(%error, "cannot connect to ZooKeeper");
+            debug!(error = %escaped(&error), "cannot connect to ZooKeeper");
         }
     }
 

@@ -16,7 +16,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tracing::{debug, info, warn};
-use zms_core::backoff::Backoff;
+use zms_core::{backoff::Backoff, text::escaped};
 
 use super::{
     lease::{Lease, Stage},
@@ -113,7 +113,8 @@ impl Member {
         match step(self.shared.refresh_route()).await {
             Ok(route) => self.route = Some(route),
             Err(error) if error.kind == FailureKind::Unreachable && self.route.is_some() => {
-                debug!(group = self.shared.group, %error, "cannot refresh the route; using the previous one");
+                debug!(group = self.shared.group, error = %escaped(&error),
+                    "cannot refresh the route; using the previous one");
             }
             Err(error) => return Err(error),
         }
@@ -281,7 +282,8 @@ impl Member {
                 // The reset must be committed before the partition starts again.
                 Err(error) if lease.pending_reset().is_some() => return self.shared.report(error),
                 Err(error) => {
-                    debug!(group = self.shared.group, %error, "cannot unlock a queue; its lock will expire");
+                    debug!(group = self.shared.group, error = %escaped(&error),
+                        "cannot unlock a queue; its lock will expire");
                 }
                 Ok(()) => {}
             }
@@ -363,7 +365,9 @@ impl Member {
         match step(progress.carry_over(lease.partition, &lease.broker, self.shared.pull(&lease.queue))).await
         {
             Err(error) if error.kind == FailureKind::Unreachable => return Err(error),
-            Err(error) => debug!(group, %error, "cannot repeat the last commit on another replica"),
+            Err(error) => {
+                debug!(group, error = %escaped(&error), "cannot repeat the last commit on another replica")
+            }
             Ok(()) => {}
         }
         leases.lock().insert(lease.partition, Arc::new(lease));

@@ -18,6 +18,7 @@ use std::{
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell, watch};
+use zms_core::text::escaped;
 
 pub(crate) use self::path::{default_path, path_in};
 use self::{file::Contents, path::fingerprint};
@@ -155,7 +156,8 @@ impl Snapshot {
                 state.unwritten.entry(path).or_insert(node);
             }
             if !state.warned {
-                tracing::warn!(path = ?self.path, %error, "cannot write the registry snapshot; retrying");
+                tracing::warn!(path = ?self.path, error = %escaped(&error),
+                    "cannot write the registry snapshot; retrying");
             }
         } else {
             self.written_at_ms.store(now, Ordering::Relaxed);

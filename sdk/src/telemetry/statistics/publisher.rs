@@ -8,6 +8,7 @@ use tokio::time::Instant;
 use zms_core::{
     metadata::{StatisticsLogger, name::TopicName, path},
     stats::statistics,
+    text::escaped,
 };
 
 use super::writer::{Clients, Reports};
@@ -116,7 +117,8 @@ impl ReportPublisher {
         }
         let producers = Arc::clone(self.producers.as_ref()?);
         let opened = self.router.topic(&name, Arc::clone(&producers) as _).await;
-        let lease = opened.inspect_err(|error| tracing::debug!(%error, "no statistics")).ok()?;
+        let lease =
+            opened.inspect_err(|error| tracing::debug!(error = %escaped(&error), "no statistics")).ok()?;
         Some((lease, producers.lookup(topic)?))
     }
 }
@@ -131,7 +133,8 @@ impl ReportTopic {
         if let Err(error) = send_all(producer, reports, reporter).await
             && !std::mem::replace(has_warned, true)
         {
-            tracing::warn!(topic, %error, "statistics cannot be sent; the service is unaffected, and further failures are not logged");
+            tracing::warn!(topic, error = %escaped(&error),
+                "statistics cannot be sent; the service is unaffected, and further failures are not logged");
         }
     }
 }

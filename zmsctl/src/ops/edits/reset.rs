@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
-use zms_core::consumer::start_offset::unread_offsets;
+use zms_core::{consumer::start_offset::unread_offsets, text::escaped};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     consumer::ConsumeFrom,
@@ -226,8 +226,9 @@ impl OffsetReset {
     }
 
     fn active_members_error(&self, members: &[GroupMember]) -> Option<CommandError> {
-        let name =
-            |member: &GroupMember| format!("{} ({})", member.client_id, member.host.trim_start_matches('/'));
+        let name = |member: &GroupMember| {
+            escaped(&format!("{} ({})", member.client_id, member.host.trim_start_matches('/')))
+        };
         let names: Vec<String> = members.iter().map(name).collect();
         (!names.is_empty()).then(|| {
             let (group, cluster) = (&self.group, &self.cluster);

@@ -13,7 +13,10 @@ use std::{
 };
 
 use tracing::{error, info, warn};
-use zms_core::routing::{cutover::ClientTarget, route::GroupRoute};
+use zms_core::{
+    routing::{cutover::ClientTarget, route::GroupRoute},
+    text::{escaped, excerpt},
+};
 
 use self::{
     assignor::{AssignorCheck, AssignorHints},
@@ -389,7 +392,8 @@ impl ClientDriver {
     /// A failed client cannot commit, so its successor starts at the last committed offsets.
     fn replace_failed(&mut self, connected: Connected, error: &EngineError) -> Connecting {
         let cluster = connected.member.target.cluster();
-        error!(group = %self.context.group, %cluster, %error, "the consumer has had a fatal error; opening another one");
+        error!(group = %self.context.group, %cluster, error = %escaped(&error),
+            "the consumer has had a fatal error; opening another one");
         self.context.shared.stats.rebuilds.increment();
         self.context.health_monitor.fail(
             PersistentFailureKind::Fatal,
@@ -411,7 +415,7 @@ impl ClientDriver {
         let group = &self.context.group;
         let instance = self.options.mode.instance.clone().unwrap_or_default();
         let fault = Fault::Fenced { group: group.clone(), instance, reason: error.reason };
-        error!(%group, cluster = %member.target.cluster(), "{fault}; the subscription ends");
+        error!(%group, cluster = %member.target.cluster(), "{}; the subscription ends", excerpt(&fault));
         self.context.fail(fault);
         self.context.stop.request(StopDeadline::after(FENCED_STOP_TIMEOUT));
         self.reconnect(member, Duration::ZERO)

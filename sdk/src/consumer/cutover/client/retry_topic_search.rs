@@ -12,6 +12,7 @@ use tracing::{debug, warn};
 use zms_core::{
     metadata::{ClusterSpec, name::TopicName},
     routing::route::GroupRoute,
+    text::escaped,
 };
 
 use super::ClientDriver;
@@ -47,7 +48,10 @@ impl ClientDriver {
                 }
             });
             self.retry_topic_search = search
-                .inspect_err(|error| warn!(%error, "cannot start a thread to look for the retry topic"))
+                .inspect_err(|error| {
+                    warn!(error = %escaped(&error),
+                    "cannot start a thread to look for the retry topic")
+                })
                 .ok();
         }
         store.exists.get() != Some(&true)

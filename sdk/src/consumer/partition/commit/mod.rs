@@ -20,9 +20,12 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 use tracing::{debug, warn};
-use zms_core::consumer::{
-    commit_metadata::{CommitContext, CommitMetadata},
-    tracker::OffsetCommit,
+use zms_core::{
+    consumer::{
+        commit_metadata::{CommitContext, CommitMetadata},
+        tracker::OffsetCommit,
+    },
+    text::escaped,
 };
 
 use super::{assigned::AssignedPartitions, epoch::PartitionEpoch, timer::Timer};
@@ -144,9 +147,11 @@ impl OffsetCommitter {
     ) -> Result<(), EngineError> {
         if let Err(error) = response {
             self.stats.commit_failures.increment();
-            debug!(%error, partitions = request.commits.len(), "commit failed; the next one carries the latest offsets");
+            debug!(error = %escaped(&error), partitions = request.commits.len(),
+                "commit failed; the next one carries the latest offsets");
             if error.kind == FailureKind::TooLarge && !self.omit_metadata.swap(true, Relaxed) {
-                warn!(%error, limit = MAX_METADATA_BYTES, "the brokers' offset.metadata.max.bytes is too small; \
+                warn!(error = %escaped(&error), limit = MAX_METADATA_BYTES,
+                    "the brokers' offset.metadata.max.bytes is too small; \
                       committing offsets without metadata, so a crash redelivers more messages");
             }
             return Err(error);

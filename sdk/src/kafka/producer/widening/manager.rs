@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::metadata::name::TopicName;
+use zms_core::{metadata::name::TopicName, text::escaped};
 
 use super::{
     Shared,
@@ -162,7 +162,7 @@ impl Manager {
         if is_wide && (has_new_topics || has_changed || self.is_refresh_due()) {
             self.needs_refresh = false;
             if let Err(error) = self.refresh() {
-                tracing::debug!(%cluster, %error, "cannot prepare a further connection");
+                tracing::debug!(%cluster, error = %escaped(&error), "cannot prepare a further connection");
                 self.needs_refresh = true;
             }
             self.refreshed_at = Instant::now();

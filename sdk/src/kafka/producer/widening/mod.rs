@@ -37,7 +37,7 @@ use std::{
 use arc_swap::ArcSwap;
 use dashmap::DashMap;
 use parking_lot::Mutex;
-use zms_core::metadata::name::TopicName;
+use zms_core::{metadata::name::TopicName, text::escaped};
 
 use self::{
     manager::Manager,
@@ -325,7 +325,8 @@ impl Shared {
             match started {
                 Ok(thread) => *manager = Some(thread),
                 Err(error) => {
-                    tracing::warn!(%cluster, %error, "cannot start a thread for further connections");
+                    tracing::warn!(%cluster, error = %escaped(&error),
+                        "cannot start a thread for further connections");
                 }
             }
         }

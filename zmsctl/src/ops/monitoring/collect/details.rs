@@ -66,7 +66,8 @@ impl Collectors {
         down.retain(|cluster, _| !group.topic_clusters().contains(&cluster));
         brokers.skip(down);
         let lags = brokers.group_lags((name, &group), None).await?;
-        let Diagnosis { rows, causes, warnings } = Diagnosis::of(&self.context, &brokers, name, &lags, self.with_payloads).await;
+        let Diagnosis { rows, causes, warnings } =
+            Diagnosis::of(&self.context, &brokers, name, &lags, self.with_payloads).await;
         let problems: Vec<_> = lags.iter().flat_map(TopicLag::warnings).collect();
         Ok(json!({
             "partitions": rows,

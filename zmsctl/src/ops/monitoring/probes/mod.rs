@@ -11,7 +11,10 @@ use tokio::{
     sync::Semaphore,
     time::{Instant, MissedTickBehavior, interval, sleep},
 };
-use zms_core::verify::{Position, stamp};
+use zms_core::{
+    text::escaped,
+    verify::{Position, stamp},
+};
 use zms_sdk::{
     Delivery, GroupName, Message, Outcome, Producer, Receipt, RetryPolicy, SendError, Subscription,
     TopicName, Zms,
@@ -171,7 +174,7 @@ impl Probes {
             ready = subscription.ready() => Ok(ready?),
             () = sleep(self.timeout) => {
                 let inspection = subscription.inspect();
-                let reason = inspection.failure.unwrap_or_else(|| "timed out waiting for an assignment".to_owned());
+                let reason = escaped(inspection.failure.as_deref().unwrap_or("timed out waiting for an assignment"));
                 let cluster = inspection.cluster;
                 Err(unfinished(format!("cannot join group {group} on cluster {cluster}: {reason}; nothing was sent")))
             }
