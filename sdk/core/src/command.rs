@@ -57,10 +57,10 @@ impl Command {
                 // Writing to a string cannot fail.
                 let _ = write!(text, "{value}{part}");
             }
-            self.words.push(if word.contains(PLACEHOLDER) {
-                Word::Argument(text)
-            } else {
-                Word::Fixed(text)
+            self.words.push(match word {
+                _ if !word.contains(PLACEHOLDER) => Word::Fixed(text),
+                _ if word.starts_with('-') => Word::Fixed(quoted(&text)),
+                _ => Word::Argument(text),
             });
         }
         self
@@ -69,6 +69,11 @@ impl Command {
     /// Adds the words of a template once for each of `values`, as in `each("--topic {}", topics)`.
     pub fn each(self, template: &'static str, values: impl IntoIterator<Item = impl Display>) -> Self {
         values.into_iter().fold(self, |command, value| command.words(template, &[&value]))
+    }
+
+    /// Adds a flag if it `applies`.
+    pub fn flag(self, flag: &'static str, applies: bool) -> Self {
+        if applies { self.fixed(flag) } else { self }
     }
 
     /// Adds a subcommand or options that the program has chosen. They must contain no name, and are not quoted.

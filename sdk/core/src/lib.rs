@@ -5,6 +5,7 @@
 //! machines and perform the actions that they return.
 
 pub mod backoff;
+#[macro_use]
 pub mod command;
 mod compat;
 pub mod consumer;

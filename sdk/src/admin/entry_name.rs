@@ -2,9 +2,13 @@
 
 use std::fmt;
 
-use zms_core::metadata::{
-    name::{ClusterName, GroupName, TopicName, shell_quoted},
-    path,
+use zms_core::{
+    command::Command,
+    metadata::{
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
+    zmsctl,
 };
 
 /// The kind and name of a registry entry. Displayed as `topic orders`.
@@ -46,8 +50,8 @@ impl EntryName {
     }
 
     /// Returns the command line that applies `subcommand` to this entry.
-    pub(super) fn command(&self, subcommand: &str) -> String {
-        format!("zmsctl {} {subcommand} {}", self.kind(), shell_quoted(self.name()))
+    pub(super) fn command(&self, subcommand: &str) -> Command {
+        zmsctl!("{} {} {}", self.kind(), subcommand, self.name())
     }
 }
 

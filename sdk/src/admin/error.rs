@@ -1,6 +1,9 @@
 //! Errors from admin operations.
 
-use zms_core::metadata::{MetaError, property::Dropped};
+use zms_core::{
+    metadata::{MetaError, property::Dropped},
+    zmsctl,
+};
 
 use crate::registry::port::RegistryError;
 
@@ -26,8 +29,8 @@ pub enum AdminError {
     },
     /// The entry to add already exists.
     #[error(
-        "{what} {name} already exists; change it with `zmsctl {what} set {}`",
-        zms_core::metadata::name::shell_quoted(name)
+        "{what} {name} already exists; change it with `{}`",
+        zmsctl!("{} set {}", what, name)
     )]
     Exists {
         /// `cluster`, `topic` or `group`.
@@ -61,7 +64,8 @@ pub enum AdminError {
     },
     /// The edit conflicts with a running migration of the topic.
     #[error(
-        "topic {topic} is being migrated ({state}); wait for the migration to end: `zmsctl migrate status {topic}`"
+        "topic {topic} is being migrated ({state}); wait for the migration to end: `{}`",
+        zmsctl!("migrate status {}", topic)
     )]
     Moving {
         /// The topic.
@@ -106,9 +110,9 @@ pub enum AdminError {
     },
     /// ZMS's console has replaced a secured cluster with an entry that has no `security.protocol`.
     #[error(
-        "cluster {cluster} replaces a secured cluster and has no security.protocol; set its properties again, or allow \
-         plaintext with `zmsctl cluster set {} --property security.protocol=PLAINTEXT`",
-        zms_core::metadata::name::shell_quoted(cluster)
+        "cluster {cluster} replaces a secured cluster and has no security.protocol; set its properties \
+         again, or allow plaintext with `{}`",
+        zmsctl!("cluster set {} --property security.protocol=PLAINTEXT", cluster)
     )]
     #[non_exhaustive]
     Downgraded {

@@ -7,7 +7,7 @@ use tracing::warn;
 use zms_core::{
     consumer::retry_topic,
     metadata::{
-        name::{GroupName, TopicName, shell_quoted},
+        name::{GroupName, TopicName},
         path,
     },
     migration::{
@@ -15,6 +15,7 @@ use zms_core::{
         restore::RESTORE_PROTO,
     },
     text::escaped,
+    zmsctl,
 };
 
 use super::{dead_letters::DeadLetterSender, handle::Zms, needed_topics, subscriptions::SubscriptionGuard};
@@ -85,7 +86,8 @@ impl Zms {
             Ok(_) => format!("group {topic} must read the retry topic {topic}, and no other"),
             Err(SubscribeError::Unresolved(ResolveError::UnknownGroup { .. })) => {
                 format!(
-                    "the retry topic is not set up; run `zmsctl group set {group} --retries --dead-letters`"
+                    "the retry topic is not set up; run `{}`",
+                    zmsctl!("group set {} --retries --dead-letters", group)
                 )
             }
             Err(error) => return Err(error),
@@ -183,10 +185,10 @@ impl Zms {
             Ok(false) => Ok(()),
             Ok(true) => {
                 let reason = format!(
-                    "positions_as names the registered group {name}, whose members would miss the messages that \
-                     this reader commits; choose another name, or run `zmsctl group remove {}` if the reader \
-                     replaces that group",
-                    shell_quoted(name.as_str())
+                    "positions_as names the registered group {name}, whose members would miss the messages \
+                     that this reader commits; choose another name, or run `{}` if the reader replaces that \
+                     group",
+                    zmsctl!("group remove {}", name.as_str())
                 );
                 Err(SubscribeError::Option { group: group.clone(), reason })
             }
@@ -246,9 +248,9 @@ fn check_agreement(
     let [named, entry] =
         [named, &entry].map(|topics| topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(","));
     let reason = format!(
-        "the subscription names the topics {named}, but the group's entry has {entry}; correct the service, or stop \
-         the group and run `zmsctl group set {} --topic {named}`",
-        shell_quoted(group)
+        "the subscription names the topics {named}, but the group's entry has {entry}; correct the service, \
+         or stop the group and run `{}`",
+        zmsctl!("group set {} --topic {}", group, named)
     );
     Err(SubscribeError::Option { group: group.clone(), reason })
 }

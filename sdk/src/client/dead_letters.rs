@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use zms_core::zmsctl;
+
 use crate::{
     consumer::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
     engine::FailureKind,
@@ -30,7 +32,8 @@ impl DeadLetterSink for DeadLetterSender {
 fn unresolved(topic: &str, error: &ResolveError) -> DeadLetterError {
     let create = match error {
         ResolveError::UnknownTopic { .. } => format!(
-            ", or create and register it with `zmsctl topic create {topic} --cluster <cluster> --partitions <number> --register`"
+            ", or create and register it with `{}`",
+            zmsctl!("topic create {} --cluster <cluster> --partitions <number> --register", topic)
         ),
         _ => String::new(),
     };

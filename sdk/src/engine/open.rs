@@ -8,6 +8,7 @@ use zms_core::{
         ClusterSpec,
         name::{GroupName, TopicName},
     },
+    zmsctl,
 };
 
 use super::{
@@ -188,7 +189,9 @@ pub enum OpenError {
     },
     /// The brokers report another cluster id than the registry. The address is mistyped or has been reused.
     #[error(
-        "cluster {cluster}: the registry has Kafka cluster id {stated}, but the brokers at its address report {found}; correct `bootstrap`, or the id with `zmsctl cluster set {cluster} --kafka-id {found}`"
+        "cluster {cluster}: the registry has Kafka cluster id {stated}, but the brokers at its address \
+         report {found}; correct `bootstrap`, or the id with `{}`",
+        zmsctl!("cluster set {} --kafka-id {}", cluster, found)
     )]
     OtherCluster {
         /// The cluster.

@@ -77,7 +77,7 @@ impl ClientLog {
             }
             _ => {
                 tracing::error!(target: "zms_sdk::kafka", cluster, client, facility, left_out,
-                    "{}", escaped(&text))
+                    "{}", escaped(&text));
             }
         }
     }

@@ -3,6 +3,7 @@
 use zms_core::{
     metadata::MetaError,
     migration::{Blocker, Check},
+    zmsctl,
 };
 
 use super::report::MigrationReport;
@@ -27,7 +28,12 @@ pub enum MigrationError {
     BrokeOff(String),
     /// The topic has migrated, but the target does not accept writes or a consumer has not followed. Apply the remedies, then
     /// call [`Migrator::verify`](super::Migrator::verify).
-    #[error("{topic} has migrated, but {}; check again: zmsctl migrate verify {topic}", findings(failures), topic = report.topic)]
+    #[error(
+        "{topic} has migrated, but {}; check again: {}",
+        findings(failures),
+        zmsctl!("migrate verify {}", report.topic),
+        topic = report.topic
+    )]
     #[non_exhaustive]
     Unverified {
         /// The run's report. Its list of groups that followed omits those that failed.

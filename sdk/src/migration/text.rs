@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use zms_core::{metadata::name::ClusterName, migration::Check};
+use zms_core::{metadata::name::ClusterName, migration::Check, zmsctl};
 
 use crate::engine::{EngineError, FailureKind};
 
@@ -34,7 +34,7 @@ pub(super) fn unreadable(
 }
 
 pub(super) fn doctor(cluster: &ClusterName) -> String {
-    format!("zmsctl doctor --cluster {cluster}")
+    zmsctl!("doctor --cluster {}", cluster).to_string()
 }
 
 pub(super) fn member_name(client_id: &str, host: &str) -> String {

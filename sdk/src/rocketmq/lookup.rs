@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use futures_util::future::{try_join, try_join_all};
 use tokio::time::Instant;
 use tracing::warn;
-use zms_core::text::escaped;
+use zms_core::{text::escaped, zmsctl};
 
 use super::{
     broker::{Broker, QueueCounts},
@@ -68,7 +68,7 @@ impl Cluster {
         if let Some(Queue { broker, .. }) = route.queues.iter().find(|queue| !route.has_master(&queue.broker))
         {
             let EngineError { kind, reason } = self.broker_is_down(broker);
-            let command = format!("zmsctl cluster forget-broker {} {broker}", self.name);
+            let command = zmsctl!("cluster forget-broker {} {}", self.name, broker).to_string();
             return Err(failure(kind, format!("{reason}; if it was removed for good, run `{command}`")));
         }
         try_join_all(route.masters().map(|name| self.broker(name))).await

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::metadata::name::NameError;
+use zms_core::{metadata::name::NameError, zmsctl};
 
 /// An error from resolving a topic or group to a cluster.
 #[derive(Clone, thiserror::Error)]
@@ -13,7 +13,8 @@ pub enum ResolveError {
     Name(#[from] NameError),
     /// The registry has no such topic.
     #[error(
-        "topic {topic} is not in the registry (waited {waited:?}); add it with `zmsctl topic add {topic} --cluster <cluster>`"
+        "topic {topic} is not in the registry (waited {waited:?}); add it with `{}`",
+        zmsctl!("topic add {} --cluster <cluster>", topic)
     )]
     UnknownTopic {
         /// The requested topic.
@@ -23,8 +24,8 @@ pub enum ResolveError {
     },
     /// The registry has no such group.
     #[error(
-        "group {group} is not in the registry (waited {waited:?}); add it with `zmsctl group add {} --topic <topic>`",
-        zms_core::metadata::name::shell_quoted(group)
+        "group {group} is not in the registry (waited {waited:?}); add it with `{}`",
+        zmsctl!("group add {} --topic <topic>", group)
     )]
     UnknownGroup {
         /// The requested group.
@@ -34,8 +35,8 @@ pub enum ResolveError {
     },
     /// The topic or group refers to a cluster that is not in the registry.
     #[error(
-        "{entry} is on cluster {cluster}, which is not in the registry; add it with `zmsctl cluster add {cluster} \
-         --bootstrap <host:port,…>`"
+        "{entry} is on cluster {cluster}, which is not in the registry; add it with `{}`",
+        zmsctl!("cluster add {} --bootstrap <host:port,…>", cluster)
     )]
     UnknownCluster {
         /// `topic orders` or `group billing`.

@@ -57,7 +57,7 @@ impl PeerReader {
                     drop(sender.try_send(known.values().flatten().copied().collect()));
                 }
                 Err(error) => {
-                    tracing::debug!(path, error = %escaped(&error), "cannot list the group's registrations")
+                    tracing::debug!(path, error = %escaped(&error), "cannot list the group's registrations");
                 }
             }
             drop((known, sender));

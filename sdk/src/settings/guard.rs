@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, fmt};
 
 use parking_lot::Mutex;
-use zms_core::metadata::{MetaError, settings::EntrySettings};
+use zms_core::{
+    metadata::{MetaError, settings::EntrySettings},
+    zmsctl,
+};
 
 use super::{
     Backup, ReadError, is_cluster,
@@ -130,8 +133,8 @@ fn warning(path: &str) -> String {
 fn remedy(path: &str) -> String {
     let name = name(path);
     format!(
-        "set the cluster's properties again, or allow plaintext with \
-         `zmsctl cluster set {name} --property security.protocol=PLAINTEXT`"
+        "set the cluster's properties again, or allow plaintext with `{}`",
+        zmsctl!("cluster set {} --property security.protocol=PLAINTEXT", name)
     )
 }
 

@@ -1,6 +1,7 @@
 //! The cluster of a service that has a Kafka address and no registry.
 
 use super::name::{ClusterName, TopicName};
+use crate::command::Command;
 
 /// The name of that cluster in receipts, deliveries, logs and metrics.
 pub const CLUSTER: &str = "unregistered";
@@ -12,9 +13,11 @@ pub fn is_cluster(cluster: &ClusterName) -> bool {
 
 /// Returns the command of Kafka's own tool that creates `topic`. What is unknown becomes a placeholder.
 pub fn creation_command(bootstrap: Option<&str>, topic: &TopicName, partitions: Option<usize>) -> String {
-    let bootstrap = bootstrap.unwrap_or("<host:port>");
-    let partitions = partitions.map_or_else(|| "<number>".to_owned(), |count| count.to_string());
-    format!(
-        "kafka-topics.sh --bootstrap-server {bootstrap} --create --topic {topic} --partitions {partitions}"
-    )
+    let tool = Command::new("kafka-topics.sh").fixed("--bootstrap-server");
+    tool.each("{}", bootstrap)
+        .flag("<host:port>", bootstrap.is_none())
+        .words("--create --topic {} --partitions", &[topic])
+        .each("{}", partitions)
+        .flag("<number>", partitions.is_none())
+        .into()
 }

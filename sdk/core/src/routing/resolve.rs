@@ -83,7 +83,8 @@ pub struct ClusterDescription {
 pub enum ClusterFault {
     /// The entry has no bootstrap servers.
     #[error(
-        "cluster {cluster} has no bootstrap servers; set them with `zmsctl cluster set {cluster} --bootstrap <host:port,…>`"
+        "cluster {cluster} has no bootstrap servers; set them with `{}`",
+        zmsctl!("cluster set {} --bootstrap <host:port,…>", cluster)
     )]
     NoBootstrap {
         /// The cluster.

@@ -79,7 +79,7 @@ impl Admin {
             .is_some_and(|it| !it.granted.contains(&Right::Write) && !it.conditional.contains(&Right::Write));
         Ok(is_denied.then(|| {
             let detail = "its ACL does not let ZMS's console write it; allowing that lets every ZooKeeper client write it";
-            Check::warn("console-access", detail, format!("{} --console", entry.command("allow-java")))
+            Check::warn("console-access", detail, entry.command("allow-java").fixed("--console"))
         }))
     }
 }

@@ -117,7 +117,7 @@ impl Admin {
             && self.is_rocketmq(&route.cluster).await?
         {
             let detail = format!("ZMS's Java clients cannot use {name}, because RocketMQ forbids the dot");
-            checks.push(Check::warn(FORMAT, detail, format!("{} --format json", entry.command("convert"))));
+            checks.push(Check::warn(FORMAT, detail, entry.command("convert").fixed("--format json")));
         }
         if route.subscription.is_some_and(|it| it.has_null_values) {
             let detail = "broadcast, consumeFrom or suspend has no value; ZMS's console writes that as null, which \
@@ -182,9 +182,8 @@ impl Admin {
             && self.has_java_clients(&route.entry).await?;
         let detail =
             format!("{} is suspended, so its Java consumers would not restart on {cluster}", route.entry);
-        Ok(is_fatal.then(|| {
-            Check::block(SUSPENSION, detail, format!("{} --suspend false", route.entry.command("set")))
-        }))
+        Ok(is_fatal
+            .then(|| Check::block(SUSPENSION, detail, route.entry.command("set").fixed("--suspend false"))))
     }
 
     async fn is_rocketmq(&self, cluster: &ClusterName) -> Result<bool, AdminError> {
@@ -285,7 +284,7 @@ impl Admin {
 }
 
 fn convert_command(entry: &EntryName) -> String {
-    format!("{} --format properties", entry.command("convert"))
+    entry.command("convert").fixed("--format properties").into()
 }
 
 fn block_if(blocks: bool, mut check: Check) -> Check {

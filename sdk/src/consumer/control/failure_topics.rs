@@ -6,8 +6,9 @@ use futures_util::future::join_all;
 use tracing::warn;
 use zms_core::{
     backoff::Backoff,
-    metadata::name::{GroupName, TopicName, shell_quoted},
+    metadata::name::{GroupName, TopicName},
     text::escaped,
+    zmsctl,
 };
 
 use super::context::{PollStatus, RegistryProbe, SubscriptionContext};
@@ -222,10 +223,10 @@ impl Purpose {
 
 fn report_missing(context: &SubscriptionContext, topic: &TopicName) {
     let reason = format!(
-        "the dead-letter topic {topic} is not in the registry, so a message that fails will block; run `zmsctl \
-         group set {} --dead-letters {topic}`, or without a group `zmsctl topic create {topic} --cluster \
-         <cluster> --partitions <number> --register`",
-        shell_quoted(&context.group)
+        "the dead-letter topic {topic} is not in the registry, so a message that fails will block; run `{}`, \
+         or without a group `{}`",
+        zmsctl!("group set {} --dead-letters {}", context.group, topic),
+        zmsctl!("topic create {} --cluster <cluster> --partitions <number> --register", topic)
     );
     if context.view().dead_letter_topic.replace(reason.clone()).is_none() {
         warn!(group = %context.group, "{}", escaped(&reason));

@@ -21,6 +21,7 @@ use zms_core::{
         route::GroupRoute,
     },
     text::escaped,
+    zmsctl,
 };
 
 use super::{
@@ -432,8 +433,14 @@ impl CutoverDriver {
     fn report_abandoned(&self, route: &GroupRoute, lag: Option<i64>, cause: AbandonCause) {
         self.client.count_abandoned(lag);
         let (group, cluster) = (&route.group, &route.cluster.name);
-        warn!(%group, %cluster, topic = %route.topic, records = lag,
-              "the cluster was not drained: {cause}; check `zmsctl group lag {group} --cluster {cluster}`");
+        warn!(
+            %group,
+            %cluster,
+            topic = %route.topic,
+            records = lag,
+            "the cluster was not drained: {cause}; check `{}`",
+            zmsctl!("group lag {} --cluster {}", group, cluster)
+        );
     }
 
     /// Publishes the migration's state for `inspect()` and `health()`.

@@ -74,7 +74,7 @@ impl BarrierGate {
                 .start()
                 .inspect_err(|error| {
                     warn!(error = %escaped(&error),
-                    "cannot start a thread to read the group's offsets")
+                    "cannot start a thread to read the group's offsets");
                 })
                 .ok();
             self.check_retry.fail(Instant::now());

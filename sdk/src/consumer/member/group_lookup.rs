@@ -77,7 +77,7 @@ impl GroupLookup {
                 let thread = BackgroundQuery::once("zms-assignor", waker, move || query.ask_brokers(facts))
                     .inspect_err(|error| {
                         warn!(error = %escaped(&error),
-                            "cannot start a thread to look up the group's assignor")
+                            "cannot start a thread to look up the group's assignor");
                     });
                 *self.0 = Stage::Describing(thread.ok());
                 self.poll()

@@ -18,6 +18,7 @@ use zms_core::{
     },
     migration::ConfigFence,
     text::escaped,
+    zmsctl,
 };
 
 use super::start_offset_lookup::LookupClientFactory;
@@ -79,7 +80,7 @@ impl TopicSettingsCheck {
                 self.query = BackgroundQuery::once("zms-settings", waker, read)
                     .inspect_err(|error| {
                         warn!(error = %escaped(&error),
-                        "cannot start a thread to check the topic's settings")
+                        "cannot start a thread to check the topic's settings");
                     })
                     .ok();
             }
@@ -111,9 +112,10 @@ impl TopicSettingsCheck {
         let is_fenced = ConfigFence::matches(value(ConfigFence::LIMIT), value(ConfigFence::COMPRESSION));
         let problem = is_fenced.then(|| {
             format!(
-                "a migration has fenced the topic {topic} on this cluster, so no new message arrives here; see \
-                 `zmsctl migrate status {topic}`, and restart with ZMS_ZK in place of ZMS_KAFKA, or with the \
-                 address of the target cluster"
+                "a migration has fenced the topic {topic} on this cluster, so no new message arrives here; \
+                 see `{}`, and restart with ZMS_ZK in place of ZMS_KAFKA, or with the address of the target \
+                 cluster",
+                zmsctl!("migrate status {}", topic)
             )
         });
         let previous = std::mem::replace(&mut *assigned.fence_problem.lock(), problem.clone());

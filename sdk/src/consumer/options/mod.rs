@@ -65,6 +65,7 @@ const COMMITS_ARE_MANAGED: &str = "offsets are committed when messages are done,
 
 /// A subscription's settings. They are documented on [`Subscriber`](crate::Subscriber).
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent")]
 pub(crate) struct Options {
     /// Empty if the group's entry alone names the topics.
     pub(crate) topics: Vec<String>,

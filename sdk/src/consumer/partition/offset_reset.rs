@@ -144,7 +144,7 @@ pub(crate) fn reset_for_new_topic(assigned: &AssignedPartitions, control: &dyn C
     match control.commit(&offsets) {
         Ok(()) => offsets.iter().for_each(|_| count_rewind(assigned)),
         Err(error) => {
-            debug!(%group, error = %escaped(&error), "commit failed; the next assignment resets the offsets")
+            debug!(%group, error = %escaped(&error), "commit failed; the next assignment resets the offsets");
         }
     }
 }

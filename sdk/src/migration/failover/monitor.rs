@@ -14,6 +14,7 @@ use zms_core::{
         ClientReport, ClusterState, Decision, FailoverPolicy, Leader, Obstacle, Readiness, Reporting, Sends,
         StandbyAccess, TopicSituation, Votes, assess,
     },
+    zmsctl,
 };
 
 use super::{
@@ -104,7 +105,8 @@ impl Monitor {
             let TopicStatus { name, cluster, .. } = &status;
             status.reason = Some(format!(
                 "most producers cannot send to cluster {cluster}; to go back once the failover has ended on \
-                 {source}: zmsctl topic migrate {name} --to {source} --mode forced"
+                 {source}: {}",
+                zmsctl!("topic migrate {} --to {} --mode forced", name, source)
             ));
         }
         Some(status)
@@ -295,7 +297,10 @@ impl<'a> Round<'a> {
         match self.registered.watched.get(name).map(|dead_letters| self.decide_with(dead_letters, None)) {
             None | Some(Decision::Ignore) => {
                 let standby = topic.standby().map_or("CLUSTER", ClusterName::as_str);
-                problem(format!("has no standby; run `zmsctl topic set {name} --standby {standby}`"))
+                problem(format!(
+                    "has no standby; run `{}`",
+                    zmsctl!("topic set {} --standby {}", name, standby)
+                ))
             }
             // The topic itself has these obstacles too.
             Some(

@@ -10,6 +10,7 @@ use zms_core::{
     migration::{
         Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, Mode, PartitionResponse, Risk,
     },
+    zmsctl,
 };
 
 use crate::admin::{Admin, AdminError, java};
@@ -222,7 +223,7 @@ impl Migrator {
             }
             _ => format!("the topic does not exist on {standby}"),
         };
-        Some(Check::block(NAME, detail, format!("zmsctl topic set {topic} --standby {standby}")))
+        Some(Check::block(NAME, detail, zmsctl!("topic set {} --standby {}", topic, standby).to_string()))
     }
 
     /// Finds a topic whose registered producers cannot confirm an outage.

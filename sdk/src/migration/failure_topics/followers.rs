@@ -8,6 +8,7 @@ use zms_core::{
     metadata::name::TopicName,
     migration::{Blocker, Check, Warning},
     text::escaped,
+    zmsctl,
 };
 
 use super::{Action, CHECK, Covered, Selection, was_left_behind};
@@ -213,7 +214,11 @@ async fn follow(
         for TopicDrain { topic, state } in progress.topics {
             let TopicState::Moving(progress) = state else { continue };
             let check = |blocker| {
-                Check::block(CHECK, format!("{topic}: {blocker}"), format!("zmsctl migrate status {topic}"))
+                Check::block(
+                    CHECK,
+                    format!("{topic}: {blocker}"),
+                    zmsctl!("migrate status {}", topic).to_string(),
+                )
             };
             blockers.extend(progress.waits_for.iter().map(|it| Blocker::Check(Box::new(check(it)))));
         }

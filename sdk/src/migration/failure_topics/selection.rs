@@ -4,8 +4,9 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use tokio::sync::OnceCell;
 use zms_core::{
-    metadata::name::{ClusterName, GroupName, TopicName, shell_quoted},
+    metadata::name::{ClusterName, GroupName, TopicName},
     migration::{Phase, Record},
+    zmsctl,
 };
 
 use super::{Covered, FailureTopic, Stage};
@@ -178,8 +179,10 @@ impl<'a> Selector<'a> {
         let Some(to) = target else {
             let home = &parent.cluster;
             let is_ahead = is_taken && cluster != *home && parent.record.to.as_ref() == Some(&cluster);
-            let reason =
-                format!("{name} is on {cluster}; `zmsctl topic migrate {name} --to {home}` moves it back");
+            let reason = format!(
+                "{name} is on {cluster}; `{}` moves it back",
+                zmsctl!("topic migrate {} --to {}", name, home)
+            );
             return Ok(if is_ahead { Verdict::Stays(reason) } else { Verdict::Unconcerned });
         };
         if position.destination() == to {
@@ -196,8 +199,8 @@ impl<'a> Selector<'a> {
         Ok(match self.reason_to_stay(topic, &position, parent, to).await? {
             None => Verdict::Covered(cluster, Stage::NotStarted),
             Some(reason) => Verdict::Stays(format!(
-                "{name} stays on {cluster}, because {reason}. It works from there; `zmsctl topic migrate {name} \
-                 --to {to}` moves it too"
+                "{name} stays on {cluster}, because {reason}. It works from there; `{}` moves it too",
+                zmsctl!("topic migrate {} --to {}", name, to)
             )),
         })
     }
@@ -210,15 +213,12 @@ impl<'a> Selector<'a> {
         to: &ClusterName,
     ) -> Result<Option<String>, AdminError> {
         if !topic.is_taken_along() {
-            let group = shell_quoted(&topic.group);
-            let option = if topic.is_retries {
-                "--retries".to_owned()
+            let link = if topic.is_retries {
+                zmsctl!("group set {} --retries", topic.group)
             } else {
-                format!("--dead-letters {}", topic.name)
+                zmsctl!("group set {} --dead-letters {}", topic.group, topic.name)
             };
-            return Ok(Some(format!(
-                "its group's entry does not name it (see `zmsctl group set {group} {option}`)"
-            )));
+            return Ok(Some(format!("its group's entry does not name it (see `{link}`)")));
         }
         if ![Some(&parent.cluster), parent.record.from.as_ref()].contains(&Some(&position.cluster)) {
             return Ok(Some("that is not the source of this migration".to_owned()));

@@ -4,6 +4,7 @@ use zms_core::{
     consumer::retry_topic,
     metadata::name::{ClusterName, GroupName, TopicName},
     migration::hand_over::{PlainGroup, Progress},
+    zmsctl,
 };
 
 use super::{
@@ -114,9 +115,8 @@ impl Companions {
         };
         let missing = topics.iter().filter(|topic| self.unregistered.contains(topic));
         let mut commands: Vec<_> =
-            missing.map(|topic| format!("zmsctl topic add {topic} --cluster {from}")).collect();
-        let names: Vec<_> = topics.iter().map(TopicName::as_str).collect();
-        commands.push(format!("zmsctl topic migrate {} --to {to} {flag}", names.join(" ")));
+            missing.map(|topic| zmsctl!("topic add {} --cluster {}", topic, from).to_string()).collect();
+        commands.push(zmsctl!("topic migrate").each("{}", topics).words("--to {}", &[to]).fixed(flag).into());
         commands.join(" && ")
     }
 }

@@ -13,6 +13,7 @@ use zms_core::{
         path,
     },
     migration::{Check, CheckStatus, Record, Versioned, hand_over::NewPartitions},
+    zmsctl,
 };
 
 use super::{discovery::entry, inquiry::Inquiry, store};
@@ -100,7 +101,7 @@ impl Inquiry<'_> {
         let Some(Versioned { value: due, version, .. }) = self.owed_by_growth().await? else {
             return Ok(Vec::new());
         };
-        let resume = format!("fix the cause, then run: zmsctl migrate resume {topic}");
+        let resume = format!("fix the cause, then run: {}", zmsctl!("migrate resume {}", topic));
         let checks = match self.on(&due.cluster).describe().await {
             Err(_) if self.on(&due.cluster).is_unregistered().await => Vec::new(),
             Err(reason) => {

@@ -1,8 +1,10 @@
 //! The state of a share group, and the steps that move it with Kafka's own tool.
 
 use zms_core::{
-    metadata::name::{ClusterName, shell_quoted},
+    command::Command,
+    metadata::name::ClusterName,
     migration::hand_over::{ShareGroup, Stay},
+    zmsctl,
 };
 
 use super::{
@@ -26,14 +28,18 @@ impl Inquiry<'_> {
             unread: None,
             restart: None,
             detail: format!("{on} lists it as a share group, whose topics and position cannot be read"),
-            remedy: Some(format!("wait for the cutover, and then see: zmsctl migrate status {topic}")),
+            remedy: Some(format!(
+                "wait for the cutover, and then see: {}",
+                zmsctl!("migrate status {}", topic)
+            )),
             steps: Vec::new(),
         };
         if group.is_left_behind() {
             let clusters = first_few(group.unread.iter().map(|stay| &stay.cluster));
             status.detail = format!("{}, so it may lack the records on {clusters}", status.detail);
             status.remedy = Some(format!(
-                "if it reads {topic}, take the steps in `zmsctl migrate status {topic}` first; then run: {}",
+                "if it reads {topic}, take the steps in `{}` first; then run: {}",
+                zmsctl!("migrate status {}", topic),
                 status.dismissal()
             ));
             status.steps = self.steps(group, &route.home).await;
@@ -61,11 +67,8 @@ impl Inquiry<'_> {
                 ));
                 continue;
             }
-            let tool = format!(
-                "kafka-share-groups.sh --bootstrap-server {} --group {}",
-                shell_quoted(bootstrap),
-                shell_quoted(&group.name)
-            );
+            let tool = Command::new("kafka-share-groups.sh")
+                .words("--bootstrap-server {} --group {}", &[bootstrap, &group.name]);
             if let Some(start) = start {
                 let unless = format!("unless it has read {topic} on {cluster} since the migration");
                 steps.push(format!("{unless}, set its start there: {}", self.reset(&tool, start)));
@@ -85,13 +88,13 @@ impl Inquiry<'_> {
 
     /// A new share group starts at the log end. The first command also covers the partitions that were added
     /// after the migration, and the second skips the records from before it.
-    fn reset(&self, tool: &str, start: &[i64]) -> String {
+    fn reset(&self, tool: &Command, start: &[i64]) -> String {
         let topic = self.topic;
-        let to_earliest = format!("{tool} --reset-offsets --topic {topic} --to-earliest --execute");
+        let to_earliest = tool.clone().words("--reset-offsets --topic {} --to-earliest --execute", &[topic]);
         let later = start.iter().enumerate().filter(|(_, offset)| **offset > 0);
         let rows: Vec<_> = later.map(|(partition, offset)| format!("{topic},{partition},{offset}")).collect();
         if rows.is_empty() {
-            return to_earliest;
+            return to_earliest.into();
         }
         format!(
             "{to_earliest} && printf '%s\\n' {} | {tool} --reset-offsets --from-file /dev/stdin --execute",

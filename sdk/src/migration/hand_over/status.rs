@@ -4,8 +4,9 @@ use std::{fmt, time::Duration};
 
 use serde::Serialize;
 use zms_core::{
-    metadata::name::{ClusterName, TopicName, shell_quoted},
+    metadata::name::{ClusterName, TopicName},
     migration::hand_over::{Progress, Start, Uncertainty},
+    zmsctl,
 };
 
 use super::{
@@ -153,8 +154,10 @@ impl Inquiry<'_> {
                 };
                 let mut remedy = format!("let it run on {on}{end}");
                 if group.current.start == Start::Missing && !group.never_commits && !route.is_leaving {
-                    remedy =
-                        format!("renew its start offsets with `zmsctl migrate resume {topic}`; {remedy}");
+                    remedy = format!(
+                        "renew its start offsets with `{}`; {remedy}",
+                        zmsctl!("migrate resume {}", topic)
+                    );
                 }
                 HandOver { unread: Some(count), ..status.with(State::ReadingSource, detail, remedy) }
             }
@@ -200,7 +203,7 @@ impl Inquiry<'_> {
         }
         if let Some(first) = others.unfinished.first() {
             let detail = format!("it is not ready for {}", first_few(&others.unfinished));
-            let remedy = format!("let it run on {on}, and see: zmsctl migrate status {first}");
+            let remedy = format!("let it run on {on}, and see: {}", zmsctl!("migrate status {}", first));
             return Ok(status.with(State::ReadingSource, detail, remedy));
         }
         let status = HandOver { drained: true, unread: Some(0), ..status };
@@ -233,8 +236,7 @@ impl Inquiry<'_> {
         remedy = format!("{remedy}. {}", restart_conditions(to));
         if group.has_returned() && *to == group.current.cluster {
             // It has run on both clusters, and only a stored reading makes its next commit the latest.
-            let wait =
-                format!("zmsctl migrate wait {} {} --until moved", self.topic, shell_quoted(&group.name));
+            let wait = zmsctl!("migrate wait {} {} --until moved", self.topic, group.name).to_string();
             remedy = format!("unless it already uses {to}, {remedy}. To confirm its next run there: {wait}");
         }
         Ok(HandOver {
@@ -255,7 +257,8 @@ impl Inquiry<'_> {
         let last_known = group.on(cluster).map_or_default(|it| it.next.as_slice());
         let ask_owner = format!(
             "if it lacks records, stop it and set its offsets on {cluster} to {last_known:?}, by partition, \
-             and run `zmsctl migrate resume {topic}` before it starts; otherwise run: {}",
+             and run `{}` before it starts; otherwise run: {}",
+            zmsctl!("migrate resume {}", topic),
             status.dismissal()
         );
         let (detail, remedy) = match reason {
@@ -293,7 +296,7 @@ impl Inquiry<'_> {
             ),
             Uncertainty::NotFinal => (
                 format!("it has left {cluster}, which may still get records or retries for it"),
-                format!("let the migration end: zmsctl migrate resume {topic}"),
+                format!("let the migration end: {}", zmsctl!("migrate resume {}", topic)),
             ),
             Uncertainty::NoStartOffsets => {
                 let grant = if self.is_denied(cluster, &group.name).await {
@@ -303,7 +306,7 @@ impl Inquiry<'_> {
                 };
                 (
                     format!("it has no start offsets on {cluster}"),
-                    format!("{grant}: zmsctl migrate resume {topic}"),
+                    format!("{grant}: {}", zmsctl!("migrate resume {}", topic)),
                 )
             }
             Uncertainty::NeverCommits => (
@@ -376,7 +379,10 @@ impl Inquiry<'_> {
     fn unseal(&self, Tracked { copies, route, .. }: &Tracked, cluster: &ClusterName) -> Option<String> {
         let has_left = *cluster != route.home && route.closing.as_ref() != Some(cluster);
         (has_left && copies.get(cluster)?.as_ref().ok()?.has_seal).then(|| {
-            format!(", once the seal is lifted: zmsctl topic reopen {} --cluster {cluster}", self.topic)
+            format!(
+                ", once the seal is lifted: {}",
+                zmsctl!("topic reopen {} --cluster {}", self.topic, cluster)
+            )
         })
     }
 }
@@ -388,7 +394,7 @@ impl HandOver {
 
     /// Returns the command that dismisses the group.
     pub fn dismissal(&self) -> String {
-        format!("zmsctl migrate dismiss {} {}", self.topic, shell_quoted(&self.group))
+        zmsctl!("migrate dismiss {} {}", self.topic, self.group).to_string()
     }
 }
 

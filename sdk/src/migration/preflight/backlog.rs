@@ -4,12 +4,10 @@ use std::{collections::HashMap, ops::Range};
 
 use futures_util::future::{join, join_all};
 use zms_core::{
-    metadata::{
-        ConsumeFrom,
-        name::{GroupName, shell_quoted},
-    },
+    metadata::{ConsumeFrom, name::GroupName},
     migration::{BrokerQuery, BrokerResponse, Check, PartitionEnds, Risk},
     text::plural,
+    zmsctl,
 };
 
 use super::context::Context;
@@ -61,13 +59,12 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
         }
         _ => return None,
     };
-    let name = shell_quoted(group);
     // The coordinator goes by the registry's `latest`, but a consumer that has never run may start elsewhere.
     if entry.consume_from == ConsumeFrom::Latest && commits.iter().all(Option::is_none) {
         let detail = format!(
             "group {group} has no offsets and starts at latest, so it will not receive the records on {source}"
         );
-        let remedy = format!("if it needs them: zmsctl group set {name} --consume-from earliest");
+        let remedy = format!("if it needs them: {}", zmsctl!("group set {} --consume-from earliest", group));
         return Some(Check::warn(NAME, detail, remedy));
     }
     let starts = match entry.consume_from {
@@ -104,8 +101,10 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
          will not end until the group has caught up",
         plural(unread, "unread record")
     );
-    let remedy =
-        format!("{fix}, or skip its backlog after the cutover: zmsctl migrate skip-group {topic} {name}");
+    let remedy = format!(
+        "{fix}, or skip its backlog after the cutover: {}",
+        zmsctl!("migrate skip-group {} {}", topic, group)
+    );
     (unread > 0).then(|| Check::warn(NAME, detail, remedy))
 }
 

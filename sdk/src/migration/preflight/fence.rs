@@ -7,6 +7,7 @@ use zms_core::{
         BrokerQuery, BrokerResponse, Check, ConfigFence, FenceKind, FenceQuery, FenceSupport, Mode,
         WriteFence, WriteState,
     },
+    zmsctl,
 };
 
 use super::{context::Context, duration};
@@ -68,7 +69,7 @@ async fn source_fence(context: &Context<'_>) -> Vec<Check> {
             format!(
                 "the write fence is chosen when {source} is back; if none is safe there, {source} stays unfenced"
             ),
-            format!("when {source} is back, run `zmsctl migrate resume {topic}`"),
+            format!("when {source} is back, run `{}`", zmsctl!("migrate resume {}", topic)),
         )];
     }
     let support = match support(context, source, options.fence == Some(FenceKind::Acl)).await {
@@ -142,7 +143,7 @@ async fn support(
 fn chosen(context: &Context<'_>, support: &FenceSupport, fence: &WriteFence) -> Check {
     let Context { topic, source, .. } = context;
     let no_config = support.config.as_ref().err().map_or("no fence was requested", String::as_str);
-    let later_writes = format!("`zmsctl doctor --topic {topic}` reports later writes");
+    let later_writes = format!("`{}` reports later writes", zmsctl!("doctor --topic {}", topic));
     let settings = |config: &ConfigFence| {
         config.settings().iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(", ")
     };
@@ -220,7 +221,8 @@ pub(super) async fn target_fence(context: &Context<'_>) -> Option<Check> {
     }
     let block = |reason: String| {
         let remedy = format!(
-            "fix that, or have a permitted user run `zmsctl topic reopen {topic} --cluster {target}`"
+            "fix that, or have a permitted user run `{}`",
+            zmsctl!("topic reopen {} --cluster {}", topic, target)
         );
         Check::block(FENCE, format!("cannot reopen the topic on {target}: {reason}"), remedy)
     };

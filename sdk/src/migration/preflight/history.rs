@@ -3,12 +3,14 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use zms_core::{
+    command::Command,
     metadata::name::ClusterName,
     migration::{
         BrokerQuery, BrokerResponse, Check, CheckStatus, CopyError, HistoryCopy, Mode, Risk, TopicAccess,
         WriteState,
     },
     text::plural,
+    zmsctl,
 };
 
 use super::{context::Context, rights::missing};
@@ -110,7 +112,7 @@ async fn aborted_copy(context: &Context<'_>) -> Option<Check> {
 
 async fn existing_target(context: &Context<'_>) -> Vec<Check> {
     let (topic, source, target) = (context.topic, context.source, context.target);
-    let remedy = format!("zmsctl topic reopen {topic} --cluster {target}");
+    let remedy = zmsctl!("topic reopen {} --cluster {}", topic, target).to_string();
     let closed = Check::block(NAME, format!("the topic is closed for writes on {target}"), remedy);
     let Some((original, existing)) = context.topic_on(source).zip(context.topic_on(target)) else {
         // An ACL fence outlives its topic.
@@ -259,14 +261,15 @@ fn is_compacted(context: &Context<'_>) -> bool {
 async fn delete_target(context: &Context<'_>) -> String {
     let Context { topic, target, .. } = *context;
     if context.state.migration().is_some_and(|record| record.has_fenced(target)) {
-        return format!("delete the former copy: zmsctl topic retire {topic} --cluster {target}");
+        return format!("delete the former copy: {}", zmsctl!("topic retire {} --cluster {}", topic, target));
     }
     let advice = format!("delete the topic on {} if its records are not needed", context.target);
     let Ok(cluster) = context.clusters.spec(context.target).await else { return advice };
     // The tool reads the name as a regular expression.
     let pattern = context.topic.as_str().replace('.', "[.]");
+    let tool = Command::new("kafka-topics.sh");
     format!(
-        "{advice}: kafka-topics.sh --bootstrap-server '{}' --delete --topic '{pattern}'",
-        cluster.bootstrap.replace('\'', "")
+        "{advice}: {}",
+        tool.words("--bootstrap-server {} --delete --topic {}", &[&cluster.bootstrap, &pattern])
     )
 }

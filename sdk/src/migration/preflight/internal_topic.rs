@@ -1,7 +1,7 @@
 //! Refuses to fence, fill or grow a topic in which the brokers keep their own state, or the dead
 //! letters of share groups.
 
-use zms_core::migration::Check;
+use zms_core::{migration::Check, zmsctl};
 
 use super::context::Context;
 use crate::migration::text::unreadable;
@@ -20,7 +20,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
                 return vec![Check::block(
                     NAME,
                     detail,
-                    format!("remove only its entry: zmsctl topic remove {topic}"),
+                    format!("remove only its entry: {}", zmsctl!("topic remove {}", topic)),
                 )];
             }
             Err(error) => checks.push(unreadable(NAME, "the topic's settings", cluster, &error)),

@@ -1,8 +1,9 @@
 //! The checks `java-producers` and `java-groups`, which predict a migration's effect on ZMS's Java clients.
 
 use zms_core::{
-    metadata::name::{GroupName, shell_quoted},
+    metadata::name::GroupName,
     migration::{Check, FenceKind, Mode, registration::RegistrationName},
+    zmsctl,
 };
 
 use super::context::Context;
@@ -83,7 +84,7 @@ async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
             format!(
                 "broadcast group {group} has Java consumers, which never confirm that they have read {source}"
             ),
-            format!("once they have: zmsctl migrate skip-group {topic} {}", shell_quoted(group)),
+            format!("once they have: {}", zmsctl!("migrate skip-group {} {}", topic, group)),
         );
     }
     if !context.state.is_java_group(group) {
@@ -123,8 +124,10 @@ fn retries(context: &Context<'_>, group: &GroupName) -> Option<Check> {
         "group {group} returns to {} for its retries whenever some are due; its Java consumers restart each time",
         context.source
     );
-    let remedy =
-        format!("to leave the retries behind: zmsctl migrate finish {} --accept-stragglers", context.topic);
+    let remedy = format!(
+        "to leave the retries behind: {}",
+        zmsctl!("migrate finish {} --accept-stragglers", context.topic)
+    );
     applies.then(|| Check::warn(GROUPS, detail, remedy))
 }
 

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::{Blocker, Check, CheckStatus, ObservedState, Phase},
+    zmsctl,
 };
 
 use super::context::Context;
@@ -43,7 +44,9 @@ pub(in crate::migration) async fn recheck_java_entries(
     let block = |check: Check| {
         let fix = check.remedy.unwrap_or_default();
         let remedy = format!(
-            "run `{fix}`, then `zmsctl migrate resume {topic}`. Otherwise: zmsctl migrate abort {topic}"
+            "run `{fix}`, then `{}`. Otherwise: {}",
+            zmsctl!("migrate resume {}", topic),
+            zmsctl!("migrate abort {}", topic)
         );
         Blocker::Check(Box::new(Check::block(check.name, check.detail, remedy)))
     };

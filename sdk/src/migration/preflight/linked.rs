@@ -13,6 +13,7 @@ use zms_core::{
         path,
     },
     migration::{Check, CheckStatus, Mode, Phase, Record, Risk},
+    zmsctl,
 };
 
 use super::{DrainCache, Preflight, context::Context};
@@ -89,19 +90,15 @@ async fn check(context: &Context<'_>, plain: &[PlainLink]) -> Check {
 }
 
 fn command(topics: &BTreeSet<TopicName>, options: &MigrationOptions) -> String {
-    let names: Vec<_> = topics.iter().map(TopicName::as_str).collect();
-    let mode =
-        if options.mode == Mode::Ordered { String::new() } else { format!(" --mode {}", options.mode) };
-    let legacy = if options.accepts_legacy { " --legacy" } else { "" };
-    let history = if options.copies_history { " --copy-history" } else { "" };
-    let restarts = if options.accepts(Risk::ConsumerRestarts) { " --accept-restarts" } else { "" };
-    let producers = options.awaits_producers().map(|period| format!(" --await-producers {period:?}"));
-    let producers = producers.unwrap_or_default();
-    format!(
-        "zmsctl topic migrate {} --to {}{mode}{legacy}{history}{restarts}{producers}",
-        names.join(" "),
-        options.to
-    )
+    zmsctl!("topic migrate")
+        .each("{}", topics)
+        .words("--to {}", &[&options.to])
+        .each("--mode {}", Some(&options.mode).filter(|mode| **mode != Mode::Ordered))
+        .flag("--legacy", options.accepts_legacy)
+        .flag("--copy-history", options.copies_history)
+        .flag("--accept-restarts", options.accepts(Risk::ConsumerRestarts))
+        .each("--await-producers {}", options.awaits_producers().map(|period| format!("{period:?}")))
+        .into()
 }
 
 /// Checks a topic of `batch` and the topics that are linked to it, each once, so that none starts unless all can. Returns

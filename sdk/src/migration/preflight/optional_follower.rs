@@ -1,6 +1,6 @@
 //! Leaves a dead-letter topic that no entry names to a migration of its own, if that needs a decision.
 
-use zms_core::migration::Check;
+use zms_core::{migration::Check, zmsctl};
 
 use super::context::Context;
 use crate::migration::failure_topics::CHECK;
@@ -10,7 +10,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     if !options.is_optional {
         return Vec::new();
     }
-    let command = format!("zmsctl topic migrate {topic} --to {target}");
+    let command = zmsctl!("topic migrate {} --to {}", topic, target).to_string();
     if let Some(group) = context.state.groups.keys().find(|group| !context.is_running(group)) {
         let detail = format!("its migration could wait for the stopped group {group}");
         return vec![Check::block(CHECK, detail, command)];

@@ -2,8 +2,9 @@
 
 use futures_util::future::join_all;
 use zms_core::{
-    metadata::name::{TopicName, shell_quoted},
+    metadata::name::TopicName,
     migration::{Check, Risk},
+    zmsctl,
 };
 
 use super::{
@@ -47,8 +48,10 @@ pub(super) async fn inquiry<'a>(context: &Context<'a>) -> Option<Inquiry<'a>> {
 }
 
 pub(super) fn unreadable_nodes(topic: &TopicName, error: &MigrationError) -> Check {
-    let remedy =
-        format!("run the command again, or replace a damaged node: zmsctl migrate dismiss {topic} GROUP");
+    let remedy = format!(
+        "run the command again, or replace a damaged node: {}",
+        zmsctl!("migrate dismiss {} GROUP", topic)
+    );
     Check::block(CHECK, format!("the plain groups cannot be read: {error}"), remedy)
 }
 
@@ -70,7 +73,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
             Check::warn(
                 CHECK,
                 detail,
-                format!("restart each once it is ready: zmsctl migrate status {topic}"),
+                format!("restart each once it is ready: {}", zmsctl!("migrate status {}", topic)),
             )
             .limited(LIMIT),
         );
@@ -107,7 +110,7 @@ async fn check_group(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
         }
         _ => format!("must finish {on}, then start on {target}"),
     };
-    let wait = format!("restart it on {target} after: zmsctl migrate wait {topic} {}", shell_quoted(name));
+    let wait = format!("restart it on {target} after: {}", zmsctl!("migrate wait {} {}", topic, name));
     let usual = match &activity {
         _ if on == target => Check::pass(NAME, format!("plain group {name} is still on {target}")),
         Some(activity) => {
@@ -160,7 +163,7 @@ fn without_commits(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
         Check::warn(
             backlog::NAME,
             detail,
-            format!("if it never commits: zmsctl group remove {}", shell_quoted(name)),
+            format!("if it never commits: {}", zmsctl!("group remove {}", name)),
         )
     });
     skips.into_iter().chain(stall).collect()
@@ -193,7 +196,7 @@ fn left_behind(context: &Context<'_>, Tracked { group, copies, .. }: &Tracked) -
         format!("plain group {} runs on {}, and would miss {amount} on {cluster}", group.name, group.runs_on);
     Some(stranding(
         detail,
-        format!("let it catch up or dismiss it, as this shows: zmsctl migrate status {topic}"),
+        format!("let it catch up or dismiss it, as this shows: {}", zmsctl!("migrate status {}", topic)),
     ))
 }
 
@@ -239,7 +242,7 @@ async fn obstacle(context: &Context<'_>, tracked: &Tracked, is_running: bool) ->
     is_sealed_in.then(|| {
         let detail =
             format!("plain group {name} is stopped, and the seal of {source} would hide its unread records");
-        let add = format!("zmsctl group add {} --topic {topic}", shell_quoted(name));
+        let add = zmsctl!("group add {} --topic {}", name, topic).to_string();
         stranding(detail, format!("run it first, or make the migration wait for it: {add}"))
     })
 }
@@ -282,7 +285,8 @@ async fn other_topics_of(context: &Context<'_>, Tracked { group, .. }: &Tracked)
             first_few(&unregistered)
         );
         let remedy = format!(
-            "register them, so that they can migrate too: zmsctl topic add {first} --cluster {source}"
+            "register them, so that they can migrate too: {}",
+            zmsctl!("topic add {} --cluster {}", first, source)
         );
         checks.push(Check::block(linked::NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers));
     }
@@ -292,7 +296,8 @@ async fn other_topics_of(context: &Context<'_>, Tracked { group, .. }: &Tracked)
             first_few(internal)
         );
         let remedy = format!(
-            "stop it once it has read {source}, and run the command from: zmsctl migrate status {topic}"
+            "stop it once it has read {source}, and run the command from: {}",
+            zmsctl!("migrate status {}", topic)
         );
         checks.push(Check::warn(linked::NAME, detail, remedy));
     }

@@ -1,8 +1,9 @@
 //! Presents the coordinator's own refusals and warnings as named checks.
 
 use zms_core::{
-    metadata::name::{TopicName, shell_quoted},
+    metadata::name::TopicName,
     migration::{Blocker, Check, MigrationPlan, Mode, Warning},
+    zmsctl,
 };
 
 use super::{client_access, rights};
@@ -82,7 +83,7 @@ pub(super) fn results(topic: &TopicName, mode: &Mode, survey: &MigrationPlan) ->
 pub(super) fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {
     let (name, remedy) = match refusal {
         Blocker::Check(check) => return (**check).clone(),
-        Blocker::AnotherMove { .. } => (REGISTRY, format!("zmsctl migrate status {topic}")),
+        Blocker::AnotherMove { .. } => (REGISTRY, zmsctl!("migrate status {}", topic).to_string()),
         Blocker::NoTopic => (REGISTRY, "zmsctl topic list".to_owned()),
         Blocker::AlreadyThere { .. } | Blocker::SameCluster { .. } => {
             (CLUSTERS, "choose another target: zmsctl cluster list".to_owned())
@@ -131,7 +132,7 @@ fn from_warning(warning: &Warning) -> Check {
             Check::warn(CLIENTS, detail, "make sure that its consumers run if it has unread messages")
         }
         Warning::Suspended { group } => {
-            Check::warn(CLIENTS, detail, format!("zmsctl group set {} --suspend false", shell_quoted(group)))
+            Check::warn(CLIENTS, detail, zmsctl!("group set {} --suspend false", group).to_string())
         }
         _ => Check::warn(REGISTRY, detail, "zmsctl doctor"),
     }

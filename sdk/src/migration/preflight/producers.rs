@@ -7,6 +7,7 @@ use zms_core::{
     metadata::{Format, path},
     migration::{Check, Mode, Risk},
     stats::statistics::is_internal,
+    zmsctl,
 };
 
 use super::context::{Context, RECENT};
@@ -75,7 +76,8 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 }
 
 pub(super) fn registered(context: &Context<'_>) -> Check {
-    let detail = format!("registered producers are running: zmsctl clients --topic {}", context.topic);
+    let detail =
+        format!("registered producers are running: {}", zmsctl!("clients --topic {}", context.topic));
     Check::pass(NAME, detail).limited(LIMIT)
 }
 

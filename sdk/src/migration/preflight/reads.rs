@@ -5,6 +5,7 @@ use futures_util::future::{join_all, join3};
 use zms_core::{
     metadata::name::ClusterName,
     migration::{Blocker, BrokerQuery, Check, CheckStatus, FenceKind, FenceQuery, Mode},
+    zmsctl,
 };
 
 use super::{Preflight, context::Context, engines, replicas, rights};
@@ -60,7 +61,7 @@ impl Failure {
         let remedy = if self.cluster == *context.source {
             doctor(&self.cluster)
         } else {
-            format!("zmsctl doctor --topic {} --to {}", context.topic, self.cluster)
+            zmsctl!("doctor --topic {} --to {}", context.topic, self.cluster).to_string()
         };
         Check::block(NAME, self.detail, remedy)
     }

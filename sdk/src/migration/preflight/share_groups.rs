@@ -1,8 +1,8 @@
 //! Reports the share groups that may read the topic. No migration can give them start offsets.
 
 use zms_core::{
-    metadata::name::shell_quoted,
     migration::{Check, Risk, hand_over::ShareGroup},
+    zmsctl,
 };
 
 use super::{consumers::NAME, context::Context, groups::PlannedGroup, plain_groups};
@@ -43,9 +43,10 @@ fn on_source(context: &Context<'_>, group: &ShareGroup) -> Check {
         "the topics of share group {name} on {source} cannot be read; if it reads {topic}, it gets no new \
          records until it is moved to {target}"
     );
-    let mut remedy = format!("move it after the migration, as `zmsctl migrate status {topic}` will show");
+    let mut remedy =
+        format!("move it after the migration, as `{}` will show", zmsctl!("migrate status {}", topic));
     if group.can_be_dismissed() && !group.is_left_behind() {
-        let dismissal = format!("zmsctl migrate dismiss {topic} {}", shell_quoted(name));
+        let dismissal = zmsctl!("migrate dismiss {} {}", topic, name).to_string();
         remedy = format!("{remedy}, or if it does not read the topic: {dismissal}");
     }
     Check::block(NAME, detail, remedy).unless_accepted(Risk::ConsumerRestarts)
@@ -56,7 +57,8 @@ fn left_behind(context: &Context<'_>, group: &ShareGroup) -> Option<Check> {
     let on = &group.found_on;
     let detail = format!("share group {} may still be on {on}, and lack the records on {source}", group.name);
     // Unlike a status, that command also finds a group that is not remembered yet.
-    let remedy = format!("move it or dismiss it, as this shows: zmsctl migrate wait {topic} --timeout 1s");
+    let remedy =
+        format!("move it or dismiss it, as this shows: {}", zmsctl!("migrate wait {} --timeout 1s", topic));
     // If the topic returns to the group, the group gets new records again, and the source's copy stays
     // guarded. Only an operator may decide that it gets them before the older ones.
     let is_failback = context.options.checks == PreflightScope::SingleTopic;

@@ -4,11 +4,9 @@
 
 use tokio::time::{Instant, sleep};
 use zms_core::{
-    metadata::{
-        name::{TopicName, shell_quoted},
-        path,
-    },
+    metadata::{name::TopicName, path},
     migration::{Check, Risk},
+    zmsctl,
 };
 
 use super::{consumers::POLL_INTERVAL, context::Context, linked::NAME, members::SESSION_EXPIRY};
@@ -41,10 +39,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         Ok(()) => Check::warn(
             CHECK,
             subject,
-            format!("keep it stopped until: zmsctl migrate wait {input} {}", shell_quoted(name)),
+            format!("keep it stopped until: {}", zmsctl!("migrate wait {} {}", input, name)),
         ),
         Err(reason) => {
-            let wait = format!("zmsctl migrate wait {input} {} --until drained", shell_quoted(name));
+            let wait = zmsctl!("migrate wait {} {} --until drained", input, name).to_string();
             let remedy = format!("migrate its input first, and stop the application after: {wait}");
             Check::block(NAME, format!("{subject}, which {reason}"), remedy)
                 .unless_accepted(Risk::StrandedConsumers)

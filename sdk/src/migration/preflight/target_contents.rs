@@ -2,8 +2,9 @@
 
 use futures_util::future::join_all;
 use zms_core::{
-    metadata::name::{GroupName, shell_quoted},
+    metadata::name::GroupName,
     migration::{Check, PartitionEnds},
+    zmsctl,
 };
 
 use super::{context::Context, members, transactions::open_partitions};
@@ -74,6 +75,6 @@ async fn check_group(context: &Context<'_>, group: &GroupName, ends: &[Partition
     let detail = format!(
         "group {group} has offsets on {target}, and would first consume existing records there (up to {unread})"
     );
-    let remedy = format!("review them: zmsctl group lag {} --cluster {target}", shell_quoted(group));
+    let remedy = format!("review them: {}", zmsctl!("group lag {} --cluster {}", group, target));
     (unread > 0).then(|| Check::warn(NAME, detail, remedy))
 }

@@ -1,6 +1,9 @@
 //! Keeps a migration from writing to another team's topic of the same name.
 
-use zms_core::migration::{BrokerQuery, BrokerResponse, Check, CopyFacts, Owner, WriteState};
+use zms_core::{
+    migration::{BrokerQuery, BrokerResponse, Check, CopyFacts, Owner, WriteState},
+    zmsctl,
+};
 
 use super::context::Context;
 use crate::migration::{options::PreflightScope, text::first_few};
@@ -13,7 +16,8 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         return Vec::new();
     }
     let remedy = format!(
-        "choose another cluster; if that topic is this one: zmsctl topic set {topic} --adopt {target}"
+        "choose another cluster; if that topic is this one: {}",
+        zmsctl!("topic set {} --adopt {}", topic, target)
     );
     match signs_of_other_use(context).await {
         Ok(None) => Vec::new(),

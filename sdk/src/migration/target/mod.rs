@@ -13,13 +13,14 @@ use tokio::time::{Instant, sleep};
 use zms_core::{
     metadata::{
         Format,
-        name::{ClusterName, TopicName, shell_quoted},
+        name::{ClusterName, TopicName},
     },
     migration::{
         Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, ConfigFence, Mode,
         ObservedState, Record, Step, is_fence_config,
     },
     text::escaped,
+    zmsctl,
 };
 
 use self::{compare::Comparison, defaults::TopicDefaults, definition::Definition};
@@ -241,22 +242,19 @@ impl TargetTopic<'_> {
             }
             FailureKind::Unreachable => doctor(target),
             _ => format!(
-                "create it first, adding the --replication and --config that {target} permits: zmsctl topic create {topic} --cluster {target} --partitions {partitions}"
+                "create it first, adding the --replication and --config that {target} permits: {}",
+                zmsctl!("topic create {} --cluster {} --partitions {}", topic, target, partitions)
             ),
         };
         Check::block(TOPIC, format!("the topic cannot be created on {target}: {error}"), remedy)
     }
 
     fn create_command(&self, topic: &NewTopic) -> String {
-        let mut words = vec![format!(
-            "zmsctl topic create {} --cluster {} --partitions {}",
-            topic.topic, self.target, topic.partitions
-        )];
-        words.extend(topic.replication.map(|factor| format!("--replication {factor}")));
-        words.extend(
-            topic.settings.iter().map(|(name, value)| format!("--config {name}={}", shell_quoted(value))),
-        );
-        words.join(" ")
+        let settings = topic.settings.iter().map(|(name, value)| format!("{name}={value}"));
+        zmsctl!("topic create {} --cluster {} --partitions {}", topic.topic, self.target, topic.partitions)
+            .each("--replication {}", topic.replication)
+            .each("--config {}", settings)
+            .into()
     }
 }
 

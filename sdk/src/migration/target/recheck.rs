@@ -3,6 +3,7 @@
 use zms_core::{
     metadata::name::TopicName,
     migration::{Blocker, Check, Mode, ObservedState, Phase},
+    zmsctl,
 };
 
 use super::TargetTopic;
@@ -27,8 +28,11 @@ pub(in crate::migration) async fn recheck(
     };
     let block = |check: Check| {
         let fix = check.remedy.unwrap_or_default();
-        let remedy =
-            format!("{fix}, then run `zmsctl migrate resume {topic}`. {when}: zmsctl migrate abort {topic}");
+        let remedy = format!(
+            "{fix}, then run `{}`. {when}: {}",
+            zmsctl!("migrate resume {}", topic),
+            zmsctl!("migrate abort {}", topic)
+        );
         let detail = format!("the topic has changed since the migration started: {}", check.detail);
         Blocker::Check(Box::new(Check::block(check.name, detail, remedy)))
     };

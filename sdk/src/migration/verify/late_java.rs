@@ -3,6 +3,7 @@
 use zms_core::{
     metadata::name::TopicName,
     migration::{Check, registration::RegistrationName},
+    zmsctl,
 };
 
 use super::Migration;
@@ -37,7 +38,7 @@ pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
         Ok(clients) => clients,
         Err(error) => {
             let detail = format!("the registrations of the Java clients cannot be read: {error}");
-            return vec![Check::unknown(NAME, detail, format!("zmsctl migrate verify {topic}"))];
+            return vec![Check::unknown(NAME, detail, zmsctl!("migrate verify {}", topic).to_string())];
         }
     };
     let (late, unmoved): (Vec<_>, Vec<_>) = clients.into_iter().partition(|client| client.is_late);
@@ -49,7 +50,7 @@ pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {
     let late = check(
         &late,
         "they started as the migration ended",
-        format!("notify them: zmsctl migrate resume {topic}"),
+        format!("notify them: {}", zmsctl!("migrate resume {}", topic)),
     );
     let unmoved = check(&unmoved, "they have not restarted since the cutover", "restart them".to_owned());
     late.into_iter().chain(unmoved).collect()

@@ -3,6 +3,7 @@
 use zms_core::{
     metadata::name::GroupName,
     migration::{BrokerQuery, BrokerResponse, Check, GroupKind, GroupState, PartitionEnds, Risk},
+    zmsctl,
 };
 
 use super::{Migration, source_fence::is_deleted};
@@ -50,8 +51,10 @@ async fn check_group(
         let unread = BrokerQuery::Remainder { cluster: source.clone(), partition, from, to: ends.high };
         if from < ends.high && migration.ask(unread).await != BrokerResponse::Remainder(false) {
             let detail = format!("records have reached {source} since group {group} left it");
-            let remedy =
-                format!("stop their producer, then run the commands from: zmsctl doctor --topic {topic}");
+            let remedy = format!(
+                "stop their producer, then run the commands from: {}",
+                zmsctl!("doctor --topic {}", topic)
+            );
             return Some(Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedProducers));
         }
     }
@@ -63,6 +66,6 @@ fn unknown(migration: &Migration<'_>) -> Check {
     Check::unread(
         NAME,
         format!("cannot check {source} for late records"),
-        format!("zmsctl doctor --topic {topic}"),
+        zmsctl!("doctor --topic {}", topic).to_string(),
     )
 }

@@ -26,6 +26,7 @@ use zms_core::{
         Blocker, Check, CheckStatus, GroupRecord, Mode, ObservedState, PastOutcome, Record, Risk,
         TaskOutcome, Versioned, Warning,
     },
+    zmsctl,
 };
 
 pub(super) use self::{observer::ConsumerObserver, writes::accepts_writes};
@@ -111,7 +112,7 @@ impl Migrator {
                 let check = Check::unknown(
                     TOPIC_ENTRY,
                     "another migration of the topic began before this one was verified",
-                    format!("zmsctl migrate status {}", report.topic),
+                    zmsctl!("migrate status {}", report.topic).to_string(),
                 );
                 progress.send_modify(|progress| {
                     progress.waits_for.clear();

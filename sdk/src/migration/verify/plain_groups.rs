@@ -2,9 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::migration::{
-    Check, Risk,
-    hand_over::{PlainGroup, Progress, Uncertainty},
+use zms_core::{
+    migration::{
+        Check, Risk,
+        hand_over::{PlainGroup, Progress, Uncertainty},
+    },
+    zmsctl,
 };
 
 use super::{Migration, consumers::NAME};
@@ -20,7 +23,7 @@ pub(super) async fn checks(
 ) -> Result<BTreeMap<String, Check>, Check> {
     let unreadable = |error| {
         let detail = format!("the plain groups cannot be read: {error}");
-        Check::block(NAME, detail, format!("zmsctl migrate status {}", migration.topic))
+        Check::block(NAME, detail, zmsctl!("migrate status {}", migration.topic).to_string())
     };
     let groups = inquiry.read().await.map_err(unreadable)?;
     let mut checks = BTreeMap::new();

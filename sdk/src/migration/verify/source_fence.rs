@@ -1,6 +1,9 @@
 //! Asks the source whether its write fence is still there. Tools such as Strimzi's operators revert it.
 
-use zms_core::migration::{BrokerQuery, BrokerResponse, Check, WriteState};
+use zms_core::{
+    migration::{BrokerQuery, BrokerResponse, Check, WriteState},
+    zmsctl,
+};
 
 use super::Migration;
 use crate::migration::text::unreadable;
@@ -25,8 +28,9 @@ pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
                 "the write fence on {source} is missing or incomplete, so records that no group reads can arrive"
             ),
             format!(
-                "pause the tool that manages the topic and restore the fence, or give it up once no producer uses \
-                 {source}: zmsctl topic reopen {topic} --cluster {source}"
+                "pause the tool that manages the topic and restore the fence, or give it up once no producer \
+                 uses {source}: {}",
+                zmsctl!("topic reopen {} --cluster {}", topic, source)
             ),
         ),
     })

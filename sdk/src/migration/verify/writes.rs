@@ -4,6 +4,7 @@ use futures_util::future::join;
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::{AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, Risk, TopicAccess, WriteState},
+    zmsctl,
 };
 
 use super::Migration;
@@ -35,7 +36,7 @@ pub(in crate::migration) async fn accepts_writes(
         Check::block(
             WRITES,
             format!("cannot confirm that {target} accepts writes: {reason}"),
-            format!("zmsctl doctor --topic {topic}"),
+            zmsctl!("doctor --topic {}", topic).to_string(),
         )
     };
     // Every leader responds for itself, so this also fails for a partition without one.
@@ -47,7 +48,7 @@ pub(in crate::migration) async fn accepts_writes(
         _ => Check::block(
             WRITES,
             format!("the topic is fenced on {target}, so every send fails"),
-            format!("zmsctl topic reopen {topic} --cluster {target}"),
+            zmsctl!("topic reopen {} --cluster {}", topic, target).to_string(),
         ),
     }
 }

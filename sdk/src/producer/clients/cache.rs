@@ -187,7 +187,7 @@ impl ClientCache {
             match timeout_at(deadline() + CLOSE_GRACE, closing).await {
                 Ok(Ok(_purged)) => {}
                 Ok(Err(error)) => {
-                    tracing::error!(error = %escaped(&error), "closing a producer client failed")
+                    tracing::error!(error = %escaped(&error), "closing a producer client failed");
                 }
                 Err(_) => {
                     tracing::error!("a producer client overran its deadline and closes in the background");

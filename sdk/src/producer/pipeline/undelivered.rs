@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use zms_core::routing::route::TopicRoute;
+use zms_core::{routing::route::TopicRoute, zmsctl};
 
 use super::{
     record::{PendingRecord, PreviousAttempt, SendContext},
@@ -159,8 +159,9 @@ pub(super) fn explain_rejection(route: &TopicRoute, error: &EngineError, size: u
     let reason = format!(
         "{}; the topic is routed to {cluster}, so either the message of {size} bytes{batch} exceeds the \
          topic's max.message.bytes there, or the topic is fenced by mistake: check with `zmsctl doctor` and \
-         `zmsctl topic show {topic}`",
-        error.reason
+         `{}`",
+        error.reason,
+        zmsctl!("topic show {}", topic)
     );
     EngineError { kind: error.kind, reason }
 }

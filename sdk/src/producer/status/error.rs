@@ -9,6 +9,7 @@ use zms_core::{
         unregistered,
     },
     producer::pool::Cause as FullCause,
+    zmsctl,
 };
 
 use crate::{engine::FailureKind, message::Message, routing::ResolveError, util::permanence};
@@ -365,7 +366,7 @@ impl fmt::Display for Remedy<'_> {
         let command = if unregistered::is_cluster(cluster) {
             unregistered::creation_command(None, topic, retry_topic::partitions_needed(topic))
         } else {
-            format!("zmsctl topic create {topic} --cluster {cluster} --partitions <number>")
+            zmsctl!("topic create {} --cluster {} --partitions <number>", topic, cluster).to_string()
         };
         write!(f, "; if the topic does not exist, create it with `{command}`")
     }

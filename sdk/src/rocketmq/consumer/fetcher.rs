@@ -17,7 +17,7 @@ use tokio::{
     task::AbortHandle,
     time::{Instant, sleep, sleep_until},
 };
-use zms_core::backoff::Backoff;
+use zms_core::{backoff::Backoff, zmsctl};
 
 use super::{
     lease::Lease,
@@ -350,10 +350,11 @@ impl Task {
         }
         let Shared { topic_name, cluster, .. } = &*self.shared;
         let reason = format!(
-            "partition {} has unread records but cannot be read; if a migration has sealed the topic, let \
-             it end with `zmsctl migrate resume {topic_name}`, and then run `zmsctl topic reopen \
-             {topic_name} --cluster {}`",
-            self.partition, cluster.name
+            "partition {} has unread records but cannot be read; if a migration has sealed the topic, let it \
+             end with `{}`, and then run `{}`",
+            self.partition,
+            zmsctl!("migrate resume {}", topic_name),
+            zmsctl!("topic reopen {} --cluster {}", topic_name, cluster.name)
         );
         Err(failure(FailureKind::Other, reason))
     }

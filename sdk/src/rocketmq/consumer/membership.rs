@@ -366,7 +366,7 @@ impl Member {
         {
             Err(error) if error.kind == FailureKind::Unreachable => return Err(error),
             Err(error) => {
-                debug!(group, error = %escaped(&error), "cannot repeat the last commit on another replica")
+                debug!(group, error = %escaped(&error), "cannot repeat the last commit on another replica");
             }
             Ok(()) => {}
         }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use super::{LONGEST_DELAY, PARTITIONS};
-use crate::metadata::name::TopicName;
+use crate::{command::Command, metadata::name::TopicName};
 
 /// A setting that does not suit a retry topic. Its text continues a sentence that begins with the topic.
 #[doc(hidden)]
@@ -32,17 +32,18 @@ impl SettingFault {
     /// Returns the command that corrects the setting.
     pub fn remedy(self, topic: &TopicName) -> String {
         match self.correction() {
-            Some(config) => format!("zmsctl topic alter {topic} --config {config}"),
-            None => format!("zmsctl topic grow {topic} --partitions {PARTITIONS}"),
+            Some(config) => zmsctl!("topic alter {} --config {}", topic, config).to_string(),
+            None => zmsctl!("topic grow {} --partitions {}", topic, PARTITIONS).to_string(),
         }
     }
 
     /// Like [`remedy`](Self::remedy), with Kafka's own tools.
     pub fn remedy_without_registry(self, bootstrap: &str, topic: &TopicName) -> String {
-        let arguments = format!("--bootstrap-server {bootstrap} --alter --topic {topic}");
+        let alter =
+            |tool| Command::new(tool).words("--bootstrap-server {} --alter --topic {}", &[&bootstrap, topic]);
         match self.correction() {
-            Some(config) => format!("kafka-configs.sh {arguments} --add-config {config}"),
-            None => format!("kafka-topics.sh {arguments} --partitions {PARTITIONS}"),
+            Some(config) => alter("kafka-configs.sh").words("--add-config {}", &[&config]).into(),
+            None => alter("kafka-topics.sh").words("--partitions {}", &[&PARTITIONS]).into(),
         }
     }
 

@@ -88,10 +88,9 @@ pub enum Blocker {
     },
     /// A group has both broadcast consumers and consumers that share partitions.
     #[error(
-        "group {group}: {handles_all} is a broadcast consumer, while {shares} shares partitions with \
-         others; give one of them its own group, or make this a broadcast group (zmsctl group set {} \
-         --broadcast)",
-        crate::metadata::name::shell_quoted(group)
+        "group {group}: {handles_all} is a broadcast consumer, while {shares} shares partitions with others; \
+         give one of them its own group, or make this a broadcast group ({})",
+        zmsctl!("group set {} --broadcast", group)
     )]
     MixedGroup {
         /// The group.

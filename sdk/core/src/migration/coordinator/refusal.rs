@@ -7,7 +7,7 @@ use super::{
     context::describe_action,
 };
 use crate::{
-    metadata::name::{ClusterName, GroupName, TopicName, shell_quoted},
+    metadata::name::{ClusterName, GroupName, TopicName},
     migration::{Phase, Record},
 };
 
@@ -229,18 +229,18 @@ impl Remedy {
 
     fn command(&self, topic: &TopicName) -> String {
         let Self::Resume(Overrides { safety, without_offsets }) = self else {
-            return format!("zmsctl migrate abort {topic}");
+            return zmsctl!("migrate abort {}", topic).to_string();
         };
-        let mut words = vec![if safety.accept_stragglers {
-            format!("zmsctl migrate finish {topic} --accept-stragglers")
+        let command = if safety.accept_stragglers {
+            zmsctl!("migrate finish {} --accept-stragglers", topic)
         } else {
-            format!("zmsctl migrate resume {topic}")
-        }];
-        words.extend(safety.source_is_dead.then(|| "--source-is-dead".to_owned()));
-        for (flag, groups) in [("skip-group", &safety.skip), ("without-offsets", without_offsets)] {
-            words.extend(groups.iter().map(|group| format!("--{flag}={}", shell_quoted(group))));
-        }
-        words.join(" ")
+            zmsctl!("migrate resume {}", topic)
+        };
+        command
+            .flag("--source-is-dead", safety.source_is_dead)
+            .each("--skip-group={}", &safety.skip)
+            .each("--without-offsets={}", without_offsets)
+            .into()
     }
 
     fn consequence(&self) -> String {

@@ -10,6 +10,7 @@ use tracing::{debug, error, info};
 use zms_core::{
     consumer::assignor::{ASSIGNOR_PROPERTY, Assignor, GroupFacts, Negotiation},
     routing::route::GroupRoute,
+    zmsctl,
 };
 
 use super::{ClientDriver, Connected};
@@ -227,8 +228,8 @@ impl ClientDriver {
             );
         }
         format!(
-            "{theirs}, but the registry sets {ours}; run `zmsctl group set {} --unset-consumer {ASSIGNOR_PROPERTY}`",
-            route.group
+            "{theirs}, but the registry sets {ours}; run `{}`",
+            zmsctl!("group set {} --unset-consumer {}", route.group, ASSIGNOR_PROPERTY)
         )
     }
 }

@@ -50,7 +50,7 @@ impl ClientDriver {
             self.retry_topic_search = search
                 .inspect_err(|error| {
                     warn!(error = %escaped(&error),
-                    "cannot start a thread to look for the retry topic")
+                    "cannot start a thread to look for the retry topic");
                 })
                 .ok();
         }
