@@ -1,6 +1,9 @@
 //! Reports consumers that a group's assignor locks out.
 
-use zms_core::consumer::assignor::{ASSIGNOR_PROPERTY, Assignor, GroupDescription, Peer};
+use zms_core::{
+    consumer::assignor::{ASSIGNOR_PROPERTY, Assignor, GroupDescription, Peer},
+    zmsctl,
+};
 use zms_sdk::{
     GroupName,
     admin::{GroupMeta, LiveClient},
@@ -18,7 +21,7 @@ pub(super) fn check(
     let assignor = group.live_assignor()?;
     let (subject, supported) = (format!("group {name}"), Assignor::parse(assignor));
     let lacks = |client| format!("its members use the assignor {assignor}, which {client} does not offer");
-    let set = |value| format!("zmsctl group set {name} --consumer {ASSIGNOR_PROPERTY}={value}");
+    let set = |value| zmsctl!("group set {} --consumer {}={}", name, ASSIGNOR_PROPERTY, value).to_string();
     let has_java = registered.iter().any(|client| kind(client) == Some(Peer::RangeOnly));
     if supported.is_none() && !registered.is_empty() {
         let restart = if has_java { ", then restart ZMS's Java consumers" } else { "" };
@@ -42,7 +45,7 @@ pub(super) fn check(
         return setting.split(',').all(|offered| offered.trim() != assignor).then(|| {
             Finding::warning(subject, format!("sets the assignor {setting}, but its members use {assignor}"))
                 .means(format!("SDK consumers cannot join unless every member also offers {setting}"))
-                .action(format!("zmsctl group set {name} --unset-consumer {ASSIGNOR_PROPERTY}"))
+                .action(zmsctl!("group set {} --unset-consumer {}", name, ASSIGNOR_PROPERTY).to_string())
         });
     }
     // The SDK's default `client.id` is its instance name.

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
 use zms_core::{
-    metadata::name::shell_quoted,
     migration::{ConfigFence, failover::standby_of, is_fence_config},
+    zmsctl,
 };
 use zms_sdk::{ClusterName, TopicName, migration::CLUSTER_BOUND, spi::TopicConfig};
 
@@ -107,11 +107,8 @@ fn finding(topic: &TopicName, cluster: &ClusterName, settings: &Settings, is_idl
     } else {
         Finding::warning(subject, found).means("records that go to that cluster are kept by other rules")
     };
-    let flags: Vec<_> = pairs.iter().map(|pair| format!("--config {}", shell_quoted(pair))).collect();
-    Some(
-        finding
-            .action(format!("give every copy these values: zmsctl topic alter {topic} {}", flags.join(" "))),
-    )
+    let alter = zmsctl!("topic alter {}", topic).each("--config {}", &pairs);
+    Some(finding.action(format!("give every copy these values: {alter}")))
 }
 
 fn unknown(topic: &TopicName, cluster: &ClusterName, problem: &Problem, is_idle: bool) -> Finding {

@@ -2,7 +2,7 @@
 //! its name.
 
 use futures_util::{StreamExt, future::join_all, stream};
-use zms_core::migration::Owner;
+use zms_core::{migration::Owner, zmsctl};
 use zms_sdk::{ClusterName, TopicName};
 
 use super::{
@@ -94,5 +94,7 @@ async fn namesake(
     } else {
         Finding::note(subject, found).means("the topic can neither migrate there nor have its standby there")
     };
-    Ok(Some(finding.action(format!("if it is ours: `zmsctl topic set {name} --adopt {cluster}`"))))
+    Ok(Some(
+        finding.action(format!("if it is ours: `{}`", zmsctl!("topic set {} --adopt {}", name, cluster))),
+    ))
 }

@@ -7,6 +7,7 @@ use futures_util::future::join_all;
 use zms_core::{
     consumer::start_offset::unread_offsets,
     migration::{ConfigFence, History, Record},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -85,7 +86,8 @@ pub(super) fn fenced(topic: &str, cluster: &str, cause: &str) -> Finding {
     Finding::error(format!("topic {topic}"), format!("is closed on cluster {cluster}: {cause}"))
         .means("every send is refused; a migration fences a topic on the cluster that it leaves")
         .action(format!(
-            "{UNLESS_RESTORED}; if the topic belongs there, run `zmsctl topic reopen {topic} --cluster {cluster}`"
+            "{UNLESS_RESTORED}; if the topic belongs there, run `{}`",
+            zmsctl!("topic reopen {} --cluster {}", topic, cluster)
         ))
 }
 
@@ -165,12 +167,15 @@ async fn missing_fence(migrator: &Migrator, topic: &TopicName, cluster: &Cluster
         Ok(false) => format!("has lost its write fence on its former cluster {cluster}"),
         Err(error) => return Some(unchecked(format!("topic {topic}"), cluster, &error)),
     };
-    Some(Finding::warning(format!("topic {topic}"), found)
-        .means("a producer that did not follow can write records there that no group reads")
-        .action(format!(
-            "pause the tool that manages the topic and restore the fence, or give it up once no producer uses \
-             {cluster}: `zmsctl topic reopen {topic} --cluster {cluster}`"
-        )))
+    Some(
+        Finding::warning(format!("topic {topic}"), found)
+            .means("a producer that did not follow can write records there that no group reads")
+            .action(format!(
+                "pause the tool that manages the topic and restore the fence, or give it up once no producer \
+             uses {cluster}: `{}`",
+                zmsctl!("topic reopen {} --cluster {}", topic, cluster)
+            )),
+    )
 }
 
 impl FormerTopic {
@@ -215,7 +220,8 @@ impl FormerTopic {
             )
             .means("a transaction that touches it there cannot end, and can block other transactional ids")
             .action(format!(
-                "once no producer uses it there, run `zmsctl topic reopen {topic} --cluster {cluster}`"
+                "once no producer uses it there, run `{}`",
+                zmsctl!("topic reopen {} --cluster {}", topic, cluster)
             ))
         }))
     }

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::{metadata::name::shell_quoted, migration::ConfigFence};
+use zms_core::{migration::ConfigFence, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, ClusterMeta},
@@ -169,8 +169,8 @@ impl ClusterCheck {
             )
             .means("a send can succeed although its message was not stored")
             .action(format!(
-                "`zmsctl cluster set {name} --bootstrap {}`, which records that time",
-                shell_quoted(&meta.bootstrap)
+                "`{}`, which records that time",
+                zmsctl!("cluster set {} --bootstrap {}", name, meta.bootstrap)
             ))
         })
     }
@@ -283,9 +283,15 @@ fn id_mismatch(subject: &str, expected: Option<&str>, found: &str) -> Option<Fin
     let expected = expected.filter(|expected| *expected != found)?;
     let (_, name) = kind_and_name(subject);
     Some(
-        Finding::error(subject, format!("is Kafka cluster {found}, but the registry has clusterId {expected}"))
-            .means("the bootstrap servers belong to a different cluster; clients refuse it")
-            .action(format!("correct the bootstrap servers, or `zmsctl cluster set {name} --kafka-id {found}` if this is the intended cluster")),
+        Finding::error(
+            subject,
+            format!("is Kafka cluster {found}, but the registry has clusterId {expected}"),
+        )
+        .means("the bootstrap servers belong to a different cluster; clients refuse it")
+        .action(format!(
+            "correct the bootstrap servers, or `{}` if this is the intended cluster",
+            zmsctl!("cluster set {} --kafka-id {}", name, found)
+        )),
     )
 }
 
@@ -293,7 +299,10 @@ fn missing_id(subject: &str, found: &str) -> Finding {
     let (_, name) = kind_and_name(subject);
     Finding::note(subject, "has no Kafka cluster id in the registry")
         .means("clients cannot detect a different cluster at its address, for example after a host is reused")
-        .action(format!("`zmsctl cluster set {name} --kafka-id {found}`, if this is the intended cluster"))
+        .action(format!(
+            "`{}`, if this is the intended cluster",
+            zmsctl!("cluster set {} --kafka-id {}", name, found)
+        ))
 }
 
 fn unreadable_broker_configs(cluster: &str, error: &EngineError) -> Finding {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use zms_core::zmsctl;
 use zms_sdk::{producer::Limits, spi::BrokerSettings};
 
 use super::finding::Finding;
@@ -29,11 +30,14 @@ pub(super) fn cluster(name: &str, brokers: &[BrokerSettings], client: u64) -> Ve
         findings.push(
             Finding::warning(
                 &subject,
-                format!("message.max.bytes of broker {broker} is {limit}, below the clients' limit of {client}"),
+                format!(
+                    "message.max.bytes of broker {broker} is {limit}, below the clients' limit of {client}"
+                ),
             )
             .means("topics without their own limit reject messages that clients accept")
             .action(format!(
-                "raise the brokers' limit, or `zmsctl cluster set {name} --property message.max.bytes={limit}`"
+                "raise the brokers' limit, or `{}`",
+                zmsctl!("cluster set {} --property message.max.bytes={}", name, limit)
             )),
         );
     }
@@ -46,7 +50,10 @@ pub(super) fn cluster(name: &str, brokers: &[BrokerSettings], client: u64) -> Ve
                 format!("socket.request.max.bytes of broker {broker} is {limit}, below the clients' message.max.bytes of {client}"),
             )
             .means("the broker closes the connection on such a message, so that it and the other sends in flight time out")
-            .action(format!("`zmsctl cluster set {name} --property message.max.bytes={}`, or raise the brokers' limit", limit / 2)),
+            .action(format!(
+                "`{}`, or raise the brokers' limit",
+                zmsctl!("cluster set {} --property message.max.bytes={}", name, limit / 2)
+            )),
         );
     }
     findings

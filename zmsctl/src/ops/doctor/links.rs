@@ -1,7 +1,7 @@
 //! Checks the retry topic and the dead-letter topics of each group, whether or not a member runs.
 
 use futures_util::{StreamExt, future::join, stream};
-use zms_core::{consumer::retry_topic, metadata::name::shell_quoted};
+use zms_core::{consumer::retry_topic, zmsctl};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{Admin, AdminError, GroupLinks, GroupMeta, Link, LinkSource},
@@ -169,7 +169,7 @@ impl LinkCheck<'_> {
         if group.entry.broadcast {
             let found = format!("is a broadcast group, and has the retry topic {topic}");
             let finding = if is_stored { Finding::error } else { Finding::warning }(subject.name(), found);
-            let resume = format!("zmsctl group set {} --broadcast false", shell_quoted(&group.name));
+            let resume = zmsctl!("group set {} --broadcast false", group.name).to_string();
             return Some(
                 finding.means("no member reads that topic").action(format!("`{resume}`, or {unlink}")),
             );
@@ -184,7 +184,7 @@ impl LinkCheck<'_> {
         Some(
             subject
                 .unusable(&fault)
-                .action(format!("`zmsctl group set {topic} --topic {topic} --broadcast false`")),
+                .action(format!("`{}`", zmsctl!("group set {} --topic {} --broadcast false", topic, topic))),
         )
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the clusters of a pool that are nearly full.
 
-use zms_core::placement::NEARLY_FULL;
+use zms_core::{placement::NEARLY_FULL, zmsctl};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
@@ -41,7 +41,8 @@ fn finding(row: &LoadRow) -> Option<Finding> {
     let pool = row.pool.as_deref()?;
     (load >= percent(NEARLY_FULL)).then(|| {
         Finding::warning(subject, found).means("at 100% no topic is placed on it any more").action(format!(
-            "add a cluster to the pool, or run `zmsctl pool rebalance {pool} --plan`{retire}"
+            "add a cluster to the pool, or run `{}`{retire}",
+            zmsctl!("pool rebalance {} --plan", pool)
         ))
     })
 }

@@ -1,6 +1,7 @@
 //! Compares the brokers with the registry, and runs the preflight checks for `--to`.
 
 use futures_util::future::join_all;
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName,
     migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator},
@@ -78,9 +79,15 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
     for (topic, groups) in stranded.filter(|(topic, _)| args.topic.as_ref().is_none_or(|only| only == *topic))
     {
         findings.extend(groups.iter().map(|group| {
-            Finding::warning(format!("group {group}"), format!("still consumes {topic} on cluster {cluster}, which the topic has left"))
-                .means("its consumers there receive no new records and report no error")
-                .action(format!("`zmsctl migrate resume {topic}` gives it start offsets, and says when and where to restart it"))
+            Finding::warning(
+                format!("group {group}"),
+                format!("still consumes {topic} on cluster {cluster}, which the topic has left"),
+            )
+            .means("its consumers there receive no new records and report no error")
+            .action(format!(
+                "`{}` gives it start offsets, and says when and where to restart it",
+                zmsctl!("migrate resume {}", topic)
+            ))
         }));
     }
     findings.extend(inventory.unknown.iter().map(|check| {
@@ -103,8 +110,13 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
     }));
     findings.extend(inventory.unregistered_groups.iter().map(|group| {
         Finding::note(format!("group {group}"), &found)
-            .means("unless it belongs to a standalone reader, its consumers need a restart after each migration")
-            .action(format!("nothing, or register it with `zmsctl cluster import {cluster}` and port its consumers to this SDK"))
+            .means(
+                "unless it belongs to a standalone reader, its consumers need a restart after each migration",
+            )
+            .action(format!(
+                "nothing, or register it with `{}` and port its consumers to this SDK",
+                zmsctl!("cluster import {}", cluster)
+            ))
     }));
     findings
 }

@@ -1,6 +1,7 @@
 //! Reports the plain groups that have not followed their topics.
 
 use futures_util::{StreamExt, stream};
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     migration::{
@@ -65,7 +66,7 @@ fn without_new_offsets(topic: &TopicName, group: &str) -> Finding {
         format!("may lack offsets on the new partitions of topic {topic}"),
     )
     .means("a growth was interrupted, and the group may skip the first records of those partitions")
-    .action(format!("before the group starts: zmsctl migrate resume {topic}"))
+    .action(format!("before the group starts: {}", zmsctl!("migrate resume {}", topic)))
 }
 
 fn finding(status: &HandOver) -> Option<Finding> {

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use zms_core::metadata::{
-    name::shell_quoted,
-    property::{self, Scope as Settings},
+use zms_core::{
+    metadata::property::{self, Scope as Settings},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, GroupName, NameError, TopicName,
@@ -74,8 +74,8 @@ fn node<M>(
             Finding::warning(&subject, "the node is empty")
                 .means("clients treat the entry as missing until its data is written")
                 .action(format!(
-                    "check again; if it stays empty, add it with `zmsctl {kind} add {} …`",
-                    shell_quoted(name)
+                    "check again; if it stays empty, add it with `{}`",
+                    zmsctl!("{} add {} …", kind, name)
                 )),
         ),
         Some(Err(error)) => Some(unreadable(&subject, kind, name, error)),
@@ -85,13 +85,13 @@ fn node<M>(
 fn unreadable(subject: &str, kind: &str, name: &str, error: &MetaError) -> Finding {
     let fix = match error {
         MetaError::Invalid { field, .. } | MetaError::Missing { field, .. } if field != "schema" => {
-            format!("assign the field with `zmsctl {kind} set {} …`", shell_quoted(name))
+            format!("assign the field with `{}`", zmsctl!("{} set {} …", kind, name))
         }
         _ => "fix the node manually".to_owned(),
     };
     Finding::error(subject, error.to_string())
         .means("running clients keep the last valid value; new ones fail")
-        .action(format!("{fix}, or `zmsctl {kind} remove {} --force` and add it again", shell_quoted(name)))
+        .action(format!("{fix}, or `{}` and add it again", zmsctl!("{} remove {} --force", kind, name)))
 }
 
 fn cluster(name: &str, meta: &ClusterMeta) -> Vec<Finding> {
@@ -155,7 +155,8 @@ fn split_group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Opt
     let other = views.iter().find(|view| view.cluster != meta.cluster).filter(|_| !is_migrating)?;
     let places: Vec<_> = views.iter().map(|view| format!("{} on {}", view.topic, view.cluster)).collect();
     let topics: Vec<_> = views.iter().map(|view| view.topic.as_str()).collect();
-    let command = |cluster| format!("`zmsctl topic migrate {} --to {cluster}`", topics.join(" "));
+    let command =
+        |cluster| format!("`{}`", zmsctl!("topic migrate").each("{}", &topics).each("--to {}", [cluster]));
     Some(
         Finding::warning(
             format!("group {name}"),
@@ -178,10 +179,12 @@ fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
     if let Some(error) = refused {
         findings.push(
             Finding::error(&subject, format!("a consumer setting is refused: {error}"))
-                .means("services that start now run without it; running ones keep the settings that they have")
+                .means(
+                    "services that start now run without it; running ones keep the settings that they have",
+                )
                 .action(format!(
-                    "correct the settings: `zmsctl group set {} --consumer NAME=VALUE` or `--unset-consumer NAME`",
-                    shell_quoted(name)
+                    "correct the settings: `{}` or `--unset-consumer NAME`",
+                    zmsctl!("group set {} --consumer NAME=VALUE", name)
                 )),
         );
     }
@@ -193,8 +196,8 @@ fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
             Finding::error(&subject, format!("reads topic {bound}, which is not in the registry"))
                 .means("producers cannot resolve the topic; consumers read it on the group's cluster")
                 .action(format!(
-                    "`zmsctl topic add {bound} --cluster {}`, or remove the group",
-                    meta.cluster
+                    "`{}`, or remove the group",
+                    zmsctl!("topic add {} --cluster {}", bound, meta.cluster)
                 )),
         ),
         (Some(topic), _) if topic.cluster != meta.cluster && !snapshot.is_migrating(bound.as_str()) => {
@@ -202,12 +205,14 @@ fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
             findings.push(
                 Finding::error(
                     &subject,
-                    format!("reads topic {bound} on cluster {group_cluster}, but the topic is on {topic_cluster}"),
+                    format!(
+                        "reads topic {bound} on cluster {group_cluster}, but the topic is on {topic_cluster}"
+                    ),
                 )
                 .means("new messages of the topic do not reach the group")
                 .action(format!(
-                    "`zmsctl group set {} --cluster {topic_cluster}`, once it has consumed its backlog on {group_cluster}",
-                    shell_quoted(name)
+                    "`{}`, once it has consumed its backlog on {group_cluster}",
+                    zmsctl!("group set {} --cluster {}", name, topic_cluster)
                 )),
             );
         }
@@ -224,7 +229,7 @@ fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
         findings.push(
             Finding::note(&subject, "is suspended")
                 .means("its consumers are paused, except ZMS's Java consumers")
-                .action(format!("`zmsctl group set {} --suspend false` resumes it", shell_quoted(name))),
+                .action(format!("`{}` resumes it", zmsctl!("group set {} --suspend false", name))),
         );
     }
     findings
@@ -245,7 +250,8 @@ fn invalid_producer_settings(name: &str, meta: &TopicMeta, snapshot: &RegistrySn
         )
         .means("services that start now run without the topic's refused settings, if that is enough; running ones keep the settings that they have")
         .action(format!(
-            "correct the settings: `zmsctl topic set {name} --producer NAME=VALUE` or `--unset-producer NAME`"
+            "correct the settings: `{}` or `--unset-producer NAME`",
+            zmsctl!("topic set {} --producer NAME=VALUE", name)
         )),
     )
 }
@@ -262,7 +268,7 @@ fn missing_cluster(
     Some(
         Finding::error(subject, format!("{verb} on cluster {cluster}, which is not in the registry"))
             .means("no client can be opened: sends and subscriptions fail")
-            .action(format!("`zmsctl cluster add {cluster} --bootstrap <host:port,…>`")),
+            .action(format!("`{}`", zmsctl!("cluster add {} --bootstrap <host:port,…>", cluster))),
     )
 }
 
@@ -284,8 +290,9 @@ fn missing_gate(
         )
         .means("the clients in the gray release fail; all others work")
         .action(format!(
-            "`zmsctl cluster add {cluster} --bootstrap <host:port,…>`, or `zmsctl {kind} set {} --no-gate`",
-            shell_quoted(name)
+            "`{}`, or `{}`",
+            zmsctl!("cluster add {} --bootstrap <host:port,…>", cluster),
+            zmsctl!("{} set {} --no-gate", kind, name)
         )),
     )
 }
@@ -301,7 +308,7 @@ fn dropped(subject: &str, kind: &str, scope: Settings, settings: &BTreeMap<Strin
     let finding = |dropped: property::Dropped| {
         Finding::warning(subject, format!("the setting {} is not used: {}", dropped.name, dropped.reason))
             .means("clients ignore it and use their own value")
-            .action(format!("`zmsctl {kind} set {} {flag} {}`", shell_quoted(name), dropped.name))
+            .action(format!("`{}`", zmsctl!("{} set {}", kind, name).fixed(flag).each("{}", [&dropped.name])))
     };
     dropped.into_iter().map(finding).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 use zms_sdk::{
     GroupName, TopicName,
     admin::{Admin, AdminError},
@@ -89,13 +89,13 @@ async fn waiting(
         return Ok(None);
     }
     let action = if retries.is_suspended {
-        format!("`zmsctl group set {topic} --suspend false`")
+        format!("`{}`", zmsctl!("group set {} --suspend false", topic))
     } else if members.is_empty() {
         "start the group's consumers before the retention deletes the retries".to_owned()
     } else {
         format!(
-            "look for a blocked message in the members' logs, and watch `zmsctl group lag {}`",
-            shell_quoted(name)
+            "look for a blocked message in the members' logs, and watch `{}`",
+            zmsctl!("group lag {}", name)
         )
     };
     let age = time::since(time::now_ms().saturating_sub(overdue_ms));

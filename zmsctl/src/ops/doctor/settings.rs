@@ -1,5 +1,6 @@
 //! Reports settings that the ZMS console has erased, or could erase for good.
 
+use zms_core::zmsctl;
 use zms_sdk::admin::{Admin, BackupState, Format, UnsyncedEntry};
 
 use super::{
@@ -39,8 +40,8 @@ fn finding(entry: &UnsyncedEntry, snapshot: &RegistrySnapshot, may_have_console:
             return Finding::error(subject, "replaces a secured cluster and has no security.protocol")
                 .means("running clients keep their previous settings, and new ones refuse the cluster")
                 .action(format!(
-                    "set its properties again, or allow plaintext with \
-                     `zmsctl cluster set {name} --property security.protocol=PLAINTEXT`"
+                    "set its properties again, or allow plaintext with `{}`",
+                    zmsctl!("cluster set {} --property security.protocol=PLAINTEXT", name)
                 ));
         }
         BackupState::Erased if affects_security => Finding::error(subject, format!("the ZMS console erased {keys}"))

@@ -3,6 +3,7 @@
 use zms_core::{
     metadata::path,
     migration::failover::{Obstacle, standby_of},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -44,7 +45,8 @@ pub(super) async fn check(
                 Finding::warning(subject, format!("is on its own standby, cluster {configured}"))
                     .means(NO_FAILOVER)
                     .action(format!(
-                        "migrate it back, or choose another: zmsctl topic set {name} --standby CLUSTER"
+                        "migrate it back, or choose another: {}",
+                        zmsctl!("topic set {} --standby CLUSTER", name)
                     )),
             );
             continue;
@@ -53,14 +55,17 @@ pub(super) async fn check(
             findings.push(
                 Finding::note(&subject, format!("has failed over from {standby} to {configured}"))
                     .means(format!("it stays on {configured}, and {standby} serves as its standby"))
-                    .action(format!("to fail back: zmsctl topic migrate {name} --to {standby}")),
+                    .action(format!("to fail back: {}", zmsctl!("topic migrate {} --to {}", name, standby))),
             );
         }
         if !snapshot.clusters.has_node(standby.as_str()) {
             findings.push(
                 Finding::error(subject, format!("its standby, cluster {standby}, is not in the registry"))
                     .means(NO_FAILOVER)
-                    .action(format!("add the cluster, or run `zmsctl topic set {name} --no-standby`")),
+                    .action(format!(
+                        "add the cluster, or run `{}`",
+                        zmsctl!("topic set {} --no-standby", name)
+                    )),
             );
         } else if is_dead(standby) {
             findings.push(
@@ -96,7 +101,7 @@ pub(super) async fn check(
         findings.extend(failover::lack_of_protection(status).map(|lack| {
             Finding::warning(format!("topic {}", status.name), lack)
                 .means("the topic may not fail over when its cluster goes down")
-                .action(format!("resolve that, then check: zmsctl topic show {}", status.name))
+                .action(format!("resolve that, then check: {}", zmsctl!("topic show {}", status.name)))
         }));
     }
     let controllers =

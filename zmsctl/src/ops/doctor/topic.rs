@@ -1,5 +1,6 @@
 //! Checks a topic's leaders, replication and config.
 
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     admin::{BrokerKind, ClusterMeta},
@@ -26,7 +27,8 @@ pub(super) fn check(
             Finding::error(subject, format!("does not exist on cluster {cluster}, which its entry names"))
                 .means("sends fail and consumers receive nothing; clients do not create topics automatically")
                 .action(format!(
-                    "{UNLESS_RESTORED}; otherwise `zmsctl topic create {name} --cluster {cluster} --partitions <N>`"
+                    "{UNLESS_RESTORED}; otherwise `{}`",
+                    zmsctl!("topic create {} --cluster {} --partitions <N>", name, cluster)
                 )),
         ];
     };
@@ -136,14 +138,26 @@ fn kafka_replicas(subject: &str, replicas: u64, in_sync: u64) -> Option<Finding>
 fn sizes(subject: &str, cluster: &str, client: u64, topic: Option<u64>) -> Option<Finding> {
     match topic? {
         topic if topic < client => Some(
-            Finding::warning(subject, format!("max.message.bytes is {topic}, below the clients' message.max.bytes of {client}"))
-                .means("messages between the two limits are accepted by the client and rejected by the broker")
-                .action(format!("raise the topic's limit, or `zmsctl cluster set {cluster} --property message.max.bytes={topic}`")),
+            Finding::warning(
+                subject,
+                format!("max.message.bytes is {topic}, below the clients' message.max.bytes of {client}"),
+            )
+            .means("messages between the two limits are accepted by the client and rejected by the broker")
+            .action(format!(
+                "raise the topic's limit, or `{}`",
+                zmsctl!("cluster set {} --property message.max.bytes={}", cluster, topic)
+            )),
         ),
         topic if topic > client && topic != TOPIC_LIMIT => Some(
-            Finding::note(subject, format!("max.message.bytes is {topic}, above the clients' message.max.bytes of {client}"))
-                .means("the client rejects messages that the topic would accept")
-                .action(format!("`zmsctl cluster set {cluster} --property message.max.bytes={topic}`, if such messages are wanted")),
+            Finding::note(
+                subject,
+                format!("max.message.bytes is {topic}, above the clients' message.max.bytes of {client}"),
+            )
+            .means("the client rejects messages that the topic would accept")
+            .action(format!(
+                "`{}`, if such messages are wanted",
+                zmsctl!("cluster set {} --property message.max.bytes={}", cluster, topic)
+            )),
         ),
         _ => None,
     }

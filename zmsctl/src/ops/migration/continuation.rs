@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zms_core::migration::Record;
+use zms_core::{migration::Record, zmsctl};
 use zms_sdk::{
     GroupName, TopicName,
     migration::{
@@ -75,8 +75,9 @@ impl Abort {
             selection.unfinished().find(follows).filter(|_| selection.are_parents_on_target())
         {
             return Err(CommandError::Refused(format!(
-                "{topic} has already migrated, but {}; do: zmsctl migrate resume {topic}",
-                covered.describe()
+                "{topic} has already migrated, but {}; do: {}",
+                covered.describe(),
+                zmsctl!("migrate resume {}", topic)
             )));
         }
         let is_too_late = matches!(record.phase, Phase::Settle | Phase::Drain)

@@ -1,6 +1,6 @@
 //! Describes the phases of a migration, and the remedy for each blocker.
 
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     migration::{Blocker, MigrationProgress, Mode, Phase},
@@ -102,8 +102,9 @@ pub(crate) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> Stri
         }
         Phase::Idle => {
             return format!(
-                "interrupted; the migration of {topic} has ended\n  history: zmsctl migrate history {topic}\n  \
-                 verify:  zmsctl migrate verify {topic}"
+                "interrupted; the migration of {topic} has ended\n  history: {}\n  verify:  {}",
+                zmsctl!("migrate history {}", topic),
+                zmsctl!("migrate verify {}", topic)
             );
         }
         Phase::Fence => "producers are paused until the hold limit expires".to_owned(),
@@ -114,8 +115,8 @@ pub(crate) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> Stri
         _ => "it does not advance until it is resumed".to_owned(),
     };
     format!(
-        "interrupted; the migration of {topic} is in phase {phase}: {effect}\n  \
-         resume:   zmsctl migrate resume {topic}\n  rollback: {}",
+        "interrupted; the migration of {topic} is in phase {phase}: {effect}\n  resume:   {}\n  rollback: {}",
+        zmsctl!("migrate resume {}", topic),
         rollback_command(now)
     )
 }
@@ -124,9 +125,9 @@ pub(crate) fn stopped(seen: &MigrationProgress, now: &MigrationProgress) -> Stri
 pub(crate) fn rollback_command(progress: &MigrationProgress) -> String {
     let topic = &progress.topic;
     match (&progress.phase, &progress.from) {
-        (phase, _) if ABORTABLE.contains(phase) => format!("zmsctl migrate abort {topic}"),
-        (_, Some(from)) => format!("once it has ended, zmsctl topic migrate {topic} --to {from}"),
-        (_, None) => format!("zmsctl migrate status {topic}"),
+        (phase, _) if ABORTABLE.contains(phase) => zmsctl!("migrate abort {}", topic).to_string(),
+        (_, Some(from)) => format!("once it has ended, {}", zmsctl!("topic migrate {} --to {}", topic, from)),
+        (_, None) => zmsctl!("migrate status {}", topic).to_string(),
     }
 }
 
@@ -135,12 +136,14 @@ pub(crate) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -
     let topic = &progress.topic;
     if progress.mode.is_grow() && matches!(blocker, Blocker::UnknownWriter { .. }) {
         return Some(format!(
-            "stop that producer, or zmsctl migrate abort {topic} and use --accept-unordered-clients"
+            "stop that producer, or {} and use --accept-unordered-clients",
+            zmsctl!("migrate abort {}", topic)
         ));
     }
     if progress.phase != Phase::Idle && matches!(blocker, Blocker::Legacy { .. }) {
         return Some(format!(
-            "a running migration keeps its flags, so first run zmsctl migrate abort {topic}"
+            "a running migration keeps its flags, so first run {}",
+            zmsctl!("migrate abort {}", topic)
         ));
     }
     let check = remedy(topic, blocker)?;
@@ -151,80 +154,83 @@ pub(crate) fn remedy_in_phase(progress: &MigrationProgress, blocker: &Blocker) -
     };
     let is_source = progress.from.as_ref() == Some(cluster);
     let alternative = match progress.phase {
-        Phase::Init | Phase::Prepare | Phase::Fence => format!("abort {topic}"),
-        Phase::Cut | Phase::Settle | Phase::Drain if is_source => format!("resume {topic} --source-is-dead"),
+        Phase::Init | Phase::Prepare | Phase::Fence => zmsctl!("migrate abort {}", topic),
+        Phase::Cut | Phase::Settle | Phase::Drain if is_source => {
+            zmsctl!("migrate resume {} --source-is-dead", topic)
+        }
         Phase::Closing if progress.left.as_ref() == Some(cluster) => {
-            format!("finish {topic} --accept-stragglers")
+            zmsctl!("migrate finish {} --accept-stragglers", topic)
         }
         _ => return Some(check),
     };
-    Some(format!("{check}; if {cluster} does not recover: zmsctl migrate {alternative}"))
+    Some(format!("{check}; if {cluster} does not recover: {alternative}"))
 }
 
 /// Returns the remedy for a blocker, if its own message does not give one.
 pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
+    let (resume, abort) = (zmsctl!("migrate resume {}", topic), zmsctl!("migrate abort {}", topic));
+    let finish = zmsctl!("migrate finish {} --accept-stragglers", topic);
     Some(match blocker {
-        Blocker::AnotherMove { phase, .. } if *phase == Phase::Closing.to_string() => format!(
-            "zmsctl migrate status {topic} shows what it waits for; zmsctl migrate resume {topic} continues it"
-        ),
+        Blocker::AnotherMove { phase, .. } if *phase == Phase::Closing.to_string() => {
+            format!("{} shows what it waits for; {resume} continues it", zmsctl!("migrate status {}", topic))
+        }
         Blocker::AnotherMove { phase, .. } => {
-            let resume =
-                format!("zmsctl migrate resume {topic} (with --source-is-dead if the old cluster is down)");
+            let resume = format!("{resume} (with --source-is-dead if the old cluster is down)");
             if ABORTABLE.iter().any(|abortable| abortable.to_string() == *phase) {
-                format!("{resume}, or zmsctl migrate abort {topic}")
+                format!("{resume}, or {abort}")
             } else {
                 resume
             }
         }
         Blocker::Check(check) => return super::checklist::remedy(check),
-        Blocker::TooLate { .. } => format!("zmsctl migrate resume {topic}"),
+        Blocker::TooLate { .. } => resume.to_string(),
         Blocker::NoTopic => "zmsctl topic list".to_owned(),
         Blocker::GroupElsewhere { group, topic_on, .. } => {
-            format!("zmsctl group set {} --cluster {topic_on}", shell_quoted(group))
+            zmsctl!("group set {} --cluster {}", group, topic_on).to_string()
         }
         Blocker::Gated { path } => match path.rsplit_once('/') {
-            Some(("/zms/topic", name)) => format!("zmsctl topic set {name} --no-gate"),
-            Some((_, name)) => format!("zmsctl group set {} --no-gate", shell_quoted(name)),
+            Some(("/zms/topic", name)) => zmsctl!("topic set {} --no-gate", name).to_string(),
+            Some((_, name)) => zmsctl!("group set {} --no-gate", name).to_string(),
             None => return None,
         },
         Blocker::NoSuchTopic { cluster } => {
             format!(
-                "create it with its usual --replication and --config: zmsctl topic create {topic} --cluster {cluster} --partitions <number>"
+                "create it with its usual --replication and --config: {}",
+                zmsctl!("topic create {} --cluster {} --partitions <number>", topic, cluster)
             )
         }
         Blocker::FewerPartitions { to, from_count, .. } => {
             format!("add partitions to the topic on {to} with Kafka's own tools: {from_count} in all")
         }
-        Blocker::NoAnswer { fact, .. } => format!("zmsctl doctor --cluster {}", fact.cluster()),
+        Blocker::NoAnswer { fact, .. } => zmsctl!("doctor --cluster {}", fact.cluster()).to_string(),
         Blocker::NotYet { cluster, .. } | Blocker::Failed { cluster, .. } => {
-            format!("zmsctl doctor --cluster {cluster}")
+            zmsctl!("doctor --cluster {}", cluster).to_string()
         }
         Blocker::UnknownWriter { .. } => {
             format!(
-                "stop that producer, or zmsctl migrate abort {topic} and use --mode strict --accept-stranded-producers, after which its sends fail until it uses the new cluster"
+                "stop that producer, or {abort} and use --mode strict --accept-stranded-producers, after \
+                 which its sends fail until it uses the new cluster"
             )
         }
-        Blocker::NoFence { .. } => format!(
-            "choose another --mode or --fence; end a running migration first with zmsctl migrate abort {topic}"
-        ),
+        Blocker::NoFence { .. } => {
+            format!("choose another --mode or --fence; end a running migration first with {abort}")
+        }
         Blocker::JavaProducerNotLeft { .. } | Blocker::UnfencedWriter { .. } => {
-            format!(
-                "restart or stop that producer, or leave its records behind with zmsctl migrate finish {topic} --accept-stragglers"
-            )
+            format!("restart or stop that producer, or leave its records behind with {finish}")
         }
         Blocker::CopyRefused { .. } => {
-            format!("after the fix zmsctl migrate resume {topic}, or zmsctl migrate abort {topic}")
+            format!("after the fix {resume}, or {abort}")
         }
         Blocker::CopyInterrupted { .. } => {
-            format!(
-                "if this repeats, check both clusters with zmsctl doctor, or zmsctl migrate abort {topic}"
-            )
+            format!("if this repeats, check both clusters with zmsctl doctor, or {abort}")
         }
-        Blocker::SourceUnconfirmed { cluster } => format!("zmsctl topic reopen {topic} --cluster {cluster}"),
+        Blocker::SourceUnconfirmed { cluster } => {
+            zmsctl!("topic reopen {} --cluster {}", topic, cluster).to_string()
+        }
         Blocker::BacklogUnchecked { group, .. } => format!(
-            "wait for the group; if it stops advancing, fix the cause (the check needs Read on topic {topic}), or leave its \
-             backlog unread with zmsctl migrate skip-group {topic} {}",
-            shell_quoted(group)
+            "wait for the group; if it stops advancing, fix the cause (the check needs Read on topic \
+             {topic}), or leave its backlog unread with {}",
+            zmsctl!("migrate skip-group {} {}", topic, group)
         ),
         Blocker::Conflict { needed, .. } => {
             format!("set the entry to {needed} with the tool that changed it, such as ZMS's console")
@@ -234,18 +240,18 @@ pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
         }
         Blocker::PendingDeliveries { .. } => {
             format!(
-                "a delay ends by itself, and retries need a running consumer; or leave them behind with zmsctl migrate \
-                 finish {topic} --accept-stragglers"
+                "a delay ends by itself, and retries need a running consumer; or leave them behind with \
+                 {finish}"
             )
         }
         Blocker::OpenTransaction { .. } => "end the transaction, or wait for its timeout".to_owned(),
         Blocker::GroupBehind { group, suspended: true, .. } => {
-            format!("zmsctl group set {} --suspend false", shell_quoted(group))
+            zmsctl!("group set {} --suspend false", group).to_string()
         }
         Blocker::GroupBehind { group, cluster, .. } => {
             format!(
-                "restart its consumers if this shows no member: zmsctl group lag {} --cluster {cluster}",
-                shell_quoted(group)
+                "restart its consumers if this shows no member: {}",
+                zmsctl!("group lag {} --cluster {}", group, cluster)
             )
         }
         Blocker::ForeignMembers { .. } | Blocker::GroupBusy { .. } => "stop those consumers".to_owned(),
@@ -268,12 +274,14 @@ fn remedy_for_client(topic: &TopicName, blocker: &Blocker) -> Option<String> {
                 .to_owned()
         }
         Blocker::ProducerSilent { .. } => format!(
-            "if this lasts a minute, stop that instance, and the migration continues; to pause everyone for it \
-             instead, zmsctl migrate abort {topic} and start again with --hold-limit 10s"
+            "if this lasts a minute, stop that instance, and the migration continues; to pause everyone for \
+             it instead, {} and start again with --hold-limit 10s",
+            zmsctl!("migrate abort {}", topic)
         ),
         Blocker::BackOff { failed: 2.., .. } => format!(
-            "stop the instances that have delayed the cutover, and any unregistered producer; to pause everyone \
-             for longer instead, zmsctl migrate abort {topic} and start again with --hold-limit 10s"
+            "stop the instances that have delayed the cutover, and any unregistered producer; to pause \
+             everyone for longer instead, {} and start again with --hold-limit 10s",
+            zmsctl!("migrate abort {}", topic)
         ),
         _ => return None,
     })

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 use zms_sdk::migration::{AckStatus, Blocker, ClientRole, GroupProgress, MigrationProgress, Phase};
 
 use crate::{
@@ -77,7 +77,7 @@ pub(crate) fn blockers(progress: &MigrationProgress) -> Vec<String> {
 pub(crate) fn stopped_group(progress: &MigrationProgress, blocker: &Blocker) -> Option<(String, String)> {
     let Blocker::GroupBehind { group, suspended: false, .. } = blocker else { return None };
     progress.groups.iter().find(|entry| entry.name == *group && entry.members == 0)?;
-    let skip = format!("zmsctl migrate skip-group {} {}", progress.topic, shell_quoted(group));
+    let skip = zmsctl!("migrate skip-group {} {}", progress.topic, group).to_string();
     Some((
         sanitize(group.as_str()),
         format!(", and no registered consumer; do: start one, or skip its backlog with {skip}"),

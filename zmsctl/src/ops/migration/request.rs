@@ -1,6 +1,6 @@
 //! Decides whether `topic migrate` starts a migration, resumes one, or refuses because of a failure topic.
 
-use zms_core::migration::Record;
+use zms_core::{migration::Record, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError},
@@ -44,8 +44,10 @@ impl Request {
         if record.as_ref().is_some_and(|record| record.history_copy().is_some() != self.copies_history) {
             let started = if self.copies_history { "without" } else { "with" };
             return Err(CommandError::Refused(format!(
-                "{topic}: the migration in progress was started {started} --copy-history; do: zmsctl migrate \
-                 resume {topic}, or before the cutover zmsctl migrate abort {topic}"
+                "{topic}: the migration in progress was started {started} --copy-history; do: {}, or before \
+                 the cutover {}",
+                zmsctl!("migrate resume {}", topic),
+                zmsctl!("migrate abort {}", topic)
             )));
         }
         Ok(record)
