@@ -1,6 +1,6 @@
 //! The command line of this process, without its secrets.
 
-use zms_core::metadata::name::shell_quoted;
+use zms_core::command::quoted;
 
 /// The values of these options are passwords.
 const SECRET_OPTIONS: [&str; 2] = ["--zk-auth", "--zk-sasl"];
@@ -10,11 +10,13 @@ pub(crate) fn current() -> String {
     words().join(" ")
 }
 
-/// Returns the command that does what this one has planned.
-pub(crate) fn without_plan() -> String {
+/// Returns the command that does what this one has planned, with further `options` that are quoted already.
+pub(crate) fn without_plan(options: &str) -> String {
     let mut words = words();
+    let operands = words.split_off(words.iter().position(|word| word == "--").unwrap_or(words.len()));
     words.retain(|word| word != "--plan");
-    words.join(" ")
+    words.extend(Some(options.trim().to_owned()).filter(|options| !options.is_empty()));
+    [words, operands].concat().join(" ")
 }
 
 fn words() -> Vec<String> {
@@ -31,7 +33,7 @@ fn masked(mut arguments: impl Iterator<Item = String>) -> Vec<String> {
                 arguments.next();
             }
         } else {
-            words.push(shell_quoted(argument));
+            words.push(quoted(&argument));
         }
     }
     words

@@ -30,6 +30,8 @@ mod reference;
 mod signal;
 mod suggest;
 #[cfg(test)]
+mod suggestion_tests;
+#[cfg(test)]
 mod tests;
 mod text;
 mod time;

@@ -4,6 +4,7 @@ use clap::{
     CommandFactory,
     error::{ContextKind, ContextValue, Error},
 };
+use zms_core::zmsctl;
 
 use crate::cli::Cli;
 
@@ -39,7 +40,7 @@ fn for_migration(topic: &str, arguments: &[String]) -> Option<String> {
     arguments.windows(2).find(|pair| pair[0] == "migrate" && pair[1] == topic)?;
     let at = arguments.iter().position(|argument| argument == "--to" || argument.starts_with("--to="))?;
     let target = arguments[at].strip_prefix("--to=").or(arguments.get(at + 1).map(String::as_str))?;
-    Some(format!("use `zmsctl topic migrate {topic} --to {target}`"))
+    Some(format!("use `{}`", zmsctl!("topic migrate {} --to {}", topic, target)))
 }
 
 fn for_dry_run(arguments: &[String]) -> Option<String> {

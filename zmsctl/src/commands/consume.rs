@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 use zms_sdk::GroupName;
 
 use crate::{
@@ -47,9 +47,8 @@ impl ConsumeArgs {
         if context.admin().await?.group_entry(&self.group).await?.suspend {
             let group = &self.group;
             return Err(CommandError::Refused(format!(
-                "group {group} is suspended; `zmsctl group set {} --suspend false` \
-                 resumes it",
-                shell_quoted(group)
+                "group {group} is suspended; `{}` resumes it",
+                zmsctl!("group set {} --suspend false", group)
             )));
         }
         let subject = format!("group {}", self.group);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     migration::{
@@ -164,7 +165,7 @@ pub(crate) fn row(topic: &TopicDrain) -> Value {
     let (state, detail) = match &topic.state {
         TopicState::Waiting => ("not started", String::new()),
         TopicState::Moving(progress) => {
-            ("stopped", format!("in phase {}; zmsctl migrate resume {}", progress.phase, topic.topic))
+            ("stopped", format!("in phase {}; {}", progress.phase, zmsctl!("migrate resume {}", topic.topic)))
         }
         TopicState::Ended(report) => match report.ending {
             MigrationOutcome::Moved(_) => ("migrated", format!("{report}")),

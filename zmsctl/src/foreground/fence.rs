@@ -5,7 +5,10 @@ use std::{collections::BTreeSet, fmt::Write as _};
 
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
-use zms_core::migration::{PastCutoverOffsets, Record, Risk};
+use zms_core::{
+    migration::{PastCutoverOffsets, Record, Risk},
+    zmsctl,
+};
 use zms_sdk::{
     GroupName, TopicName,
     migration::{
@@ -183,7 +186,8 @@ fn describe(kind: Option<FenceKind>, topic: &TopicName) -> String {
         Some(kind) => return kind.to_string(),
     };
     format!(
-        "{}; the old cluster {verb} writes, which no group consumes; `zmsctl doctor --topic {topic}` reports them",
-        name(kind)
+        "{}; the old cluster {verb} writes, which no group consumes; `{}` reports them",
+        name(kind),
+        zmsctl!("doctor --topic {}", topic)
     )
 }

@@ -3,6 +3,7 @@
 use std::future::Future;
 
 use tokio::time::{Instant, timeout};
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     migration::{
@@ -191,8 +192,8 @@ async fn stop(run: MigrationHandle, seen: &MigrationProgress) -> CommandError {
     let message = match timeout(STOP_TIMEOUT, run.stop()).await {
         Ok(Ok(now)) => stopped(seen, &now),
         _ => format!(
-            "interrupted; the registry did not report the state of the migration of {topic}\n  \
-             check: zmsctl migrate status {topic}",
+            "interrupted; the registry did not report the state of the migration of {topic}\n  check: {}",
+            zmsctl!("migrate status {}", seen.topic),
             topic = seen.topic
         ),
     };
@@ -202,8 +203,8 @@ async fn stop(run: MigrationHandle, seen: &MigrationProgress) -> CommandError {
 /// The error for an interrupt before anything was written to the registry.
 pub(crate) fn not_started(topic: &TopicName) -> CommandError {
     let message = format!(
-        "interrupted before the start; nothing has changed\n  \
-         check: zmsctl migrate status {topic}"
+        "interrupted before the start; nothing has changed\n  check: {}",
+        zmsctl!("migrate status {}", topic)
     );
     CommandError::WithCode { message, code: Exit::Interrupted }
 }

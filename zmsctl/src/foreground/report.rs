@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use zms_core::zmsctl;
 use zms_sdk::migration::{MigrationOutcome, MigrationReport};
 
 use crate::{
@@ -31,7 +32,10 @@ pub(crate) fn summary(report: &MigrationReport) -> String {
             format!("{topic} was not migrated: {}", sanitize(conflict))
         }
         MigrationOutcome::NothingToDo => {
-            format!("no migration of {topic} is in progress; zmsctl migrate history {topic} lists past ones")
+            format!(
+                "no migration of {topic} is in progress; {} lists past ones",
+                zmsctl!("migrate history {}", topic)
+            )
         }
     }
 }

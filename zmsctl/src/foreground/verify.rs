@@ -1,6 +1,7 @@
 //! The report of a migration that failed its verification.
 
 use serde_json::json;
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     migration::{Check, CheckStatus, MigrationReport, hand_over::NEW_PARTITIONS},
@@ -27,7 +28,7 @@ pub(crate) fn failure(topic: &TopicName, checks: &[Check]) -> CommandError {
         lines.push(format!("  {}", sanitize(&check.detail)));
         lines.extend(check.remedy.iter().map(|remedy| format!("    do: {}", sanitize(remedy))));
     }
-    lines.extend((!is_growth).then(|| format!("  check again: zmsctl migrate verify {topic}")));
+    lines.extend((!is_growth).then(|| format!("  check again: {}", zmsctl!("migrate verify {}", topic))));
     CommandError::WithCode { message: lines.join("\n"), code: Exit::Unverified }
 }
 

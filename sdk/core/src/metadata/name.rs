@@ -152,19 +152,6 @@ impl GroupName {
     }
 }
 
-/// Quotes a name, if necessary, for a suggested command that is to be pasted into a POSIX shell.
-///
-/// ```
-/// use zms_core::metadata::name::shell_quoted;
-///
-/// assert_eq!(shell_quoted("billing-v1.2_a"), "billing-v1.2_a");
-/// assert_eq!(shell_quoted("order service"), "'order service'");
-/// ```
-pub fn shell_quoted(name: impl AsRef<str>) -> String {
-    // Quoting fails only on NUL, which no name contains.
-    shlex::try_quote(name.as_ref()).unwrap_or_default().into_owned()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -141,9 +141,7 @@ mod added_consumer {
 
 mod added_metadata {
     use zms_core::metadata::input::{count, duration, flag, keyword, property_value, registry_value, size};
-    use zms_core::metadata::name::{
-        MAX_GROUP_LENGTH, MAX_NAME_LENGTH, MAX_TOPIC_LENGTH, NameError, shell_quoted,
-    };
+    use zms_core::metadata::name::{MAX_GROUP_LENGTH, MAX_NAME_LENGTH, MAX_TOPIC_LENGTH, NameError};
     use zms_core::metadata::path::{
         CLUSTERS, CONTROLLERS, GROUPS, MIGRATIONS, SETTINGS, TOPICS, cluster, group, migration,
         migration_group, migration_history, migration_offsets, topic,

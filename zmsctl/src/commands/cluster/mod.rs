@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
-use zms_core::metadata::PoolSettings;
+use zms_core::{metadata::PoolSettings, zmsctl};
 use zms_sdk::{
     ClusterName,
     admin::{Admin, AdminError, BrokerKind, ClusterMeta, EntryName, Format, shown_properties},
@@ -220,8 +220,9 @@ impl AddArgs {
                     note(&format!("warning: the cluster was added, but cannot be used from here: {failure}"));
                 }
                 Err(failure) => note(&format!(
-                    "added without a Kafka id ({failure}); clients cannot detect a different cluster at this address. Once that is resolved, run: zmsctl doctor --cluster {}",
-                    self.name
+                    "added without a Kafka id ({failure}); clients cannot detect a different cluster at this \
+                     address. Once that is resolved, run: {}",
+                    zmsctl!("doctor --cluster {}", self.name)
                 )),
             }
         } else {

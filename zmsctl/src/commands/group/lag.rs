@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 use zms_sdk::{ClusterName, GroupName};
 
 use crate::{
@@ -37,8 +37,8 @@ pub(crate) async fn run(
     }
     if group.suspend {
         note(&format!(
-            "the group is suspended; `zmsctl group set {} --suspend false` resumes it",
-            shell_quoted(&name)
+            "the group is suspended; `{}` resumes it",
+            zmsctl!("group set {} --suspend false", name)
         ));
     }
     let brokers = OffsetReader::new(admin.clone(), timeout);

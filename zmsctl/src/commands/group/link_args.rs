@@ -1,6 +1,7 @@
 //! The options `--retries` and `--dead-letters` of `group add` and `group set`.
 
 use clap::Args;
+use zms_core::zmsctl;
 use zms_sdk::{
     GroupName, NameError,
     admin::{Admin, GroupMeta},
@@ -83,12 +84,13 @@ pub(super) fn note_unlinked(before: &GroupMeta, after: Option<&GroupMeta>) {
             role.topic_of(before).filter(|it| Some(*it) != after.and_then(|after| role.topic_of(after)))
         {
             let reader = if role == Role::Retries {
-                format!("zmsctl group remove {topic} && ")
+                format!("{} && ", zmsctl!("group remove {}", topic))
             } else {
                 String::new()
             };
             note(&format!(
-                "the {role} {topic} stays; once nothing uses it: {reader}zmsctl topic delete {topic}"
+                "the {role} {topic} stays; once nothing uses it: {reader}{}",
+                zmsctl!("topic delete {}", topic)
             ));
         }
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use clap::{ArgGroup, Args};
 use serde_json::Value;
+use zms_core::zmsctl;
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::GroupMeta};
 
 use crate::{
@@ -128,10 +129,9 @@ impl ResetArgs {
         let waiting = Box::pin(failures::of_group(context, name, group)).await?.retries.waiting;
         if !waiting.is_zero() {
             note(&format!(
-                "warning: group {name} also has {}, which a reset does not affect; to discard them: zmsctl group \
-                 reset-offsets {} --to latest",
+                "warning: group {name} also has {}, which a reset does not affect; to discard them: {}",
                 amount(Role::Retries, &waiting),
-                link.topic
+                zmsctl!("group reset-offsets {} --to latest", link.topic)
             ));
         }
         Ok(())

@@ -4,7 +4,7 @@ use std::num::NonZeroU64;
 
 use clap::Args;
 use serde_json::json;
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 use zms_sdk::{
     GroupName, TopicName,
     migration::{
@@ -123,12 +123,10 @@ impl RunArgs {
                 continue;
             }
             let warning = sanitize(&format!(
-                "the waiting retries of {} are not skipped, and the migration waits for any; to leave them unread \
-                 too: zmsctl migrate skip-group {} {} {}",
+                "the waiting retries of {} are not skipped, and the migration waits for any; to leave them \
+                 unread too: {}",
                 topic.group,
-                self.topic,
-                shell_quoted(&topic.group),
-                topic.name
+                zmsctl!("migrate skip-group {} {} {}", self.topic, topic.group, topic.name)
             ));
             note(&match output {
                 Output::Table => warning,

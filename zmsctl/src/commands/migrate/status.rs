@@ -1,6 +1,7 @@
 //! `zmsctl migrate status` and `zmsctl migrate history`.
 
 use serde_json::{Value, json};
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
@@ -74,7 +75,7 @@ fn drain_text(drain: &DrainStatus, running: &[MigrationProgress]) -> String {
         sanitize(&format!("drain of {} with {}", drain.cluster, drain.job.options.join(" "))),
         format!("  [{:BAR_WIDTH$}] {}", "=".repeat(filled), drain.counts()),
         if drain.coordinators.is_empty() {
-            format!("  {}; to continue it: {}", drain.coordinators.describe(), drain.continuation())
+            format!("  {}; to continue it: {}", drain.coordinators.describe(), drain.continuation)
         } else {
             wrap::hanging("  ", &drain.coordinators.describe())
         },
@@ -173,7 +174,8 @@ fn value(progress: &MigrationProgress, coordinators: &Coordinators) -> Value {
 fn text(progress: &MigrationProgress, coordinators: &Coordinators) -> String {
     let mut text = progress::lines(progress).join("\n") + "\n";
     if progress.phase == Phase::Idle {
-        return text + &format!("zmsctl migrate history {} lists its past migrations\n", progress.topic);
+        return text
+            + &format!("{} lists its past migrations\n", zmsctl!("migrate history {}", progress.topic));
     }
     if let Some(delayed) = progress.warnings.iter().find(|it| matches!(it, Warning::Delayed { .. })) {
         text = format!("{text}  warning: {}\n", sanitize(&delayed.to_string()));
@@ -187,7 +189,7 @@ fn text(progress: &MigrationProgress, coordinators: &Coordinators) -> String {
     let (started, by) = (utc(progress.started_at_ms), sanitize(&progress.begun_by));
     let (topic, rollback) = (&progress.topic, rollback_command(progress));
     let resume = if coordinators.is_empty() {
-        format!(", so it does not advance\nresume:   zmsctl migrate resume {topic}")
+        format!(", so it does not advance\nresume:   {}", zmsctl!("migrate resume {}", topic))
     } else {
         String::new()
     };

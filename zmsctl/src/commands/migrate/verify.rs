@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde_json::json;
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     migration::{CheckStatus, failure_topics::Selection},
@@ -25,7 +26,8 @@ pub(crate) async fn run(
     let migrator = context.migrator().await?.verify_timeout(timeout);
     let mut checks = migrator.verify(topic).await?.ok_or_else(|| {
         CommandError::Refused(format!(
-            "{topic} has no completed migration to verify; do: zmsctl migrate status {topic}"
+            "{topic} has no completed migration to verify; do: {}",
+            zmsctl!("migrate status {}", topic)
         ))
     })?;
     let selection = Selection::of_last_migration(&migrator, topic).await?;

@@ -6,6 +6,7 @@ use clap::{Args, ValueEnum};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError},
@@ -192,6 +193,7 @@ async fn departures(admin: &Admin, cluster: &ClusterName) -> Result<Vec<TopicNam
 
 pub(super) fn no_such_group(topic: &TopicName, name: &str) -> CommandError {
     CommandError::Missing(format!(
-        "{topic} has no plain group {name}; `zmsctl migrate status {topic}` lists its groups"
+        "{topic} has no plain group {name}; `{}` lists its groups",
+        zmsctl!("migrate status {}", topic)
     ))
 }

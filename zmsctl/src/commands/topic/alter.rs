@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use clap::{ArgGroup, Args};
 use serde_json::json;
+use zms_core::zmsctl;
 use zms_sdk::TopicName;
 
 use crate::{
@@ -67,8 +68,8 @@ impl AlterArgs {
         if let Some(standby) = &alteration.missing_standby {
             let topic = &self.name;
             note(&format!(
-                "warning: the topic does not exist on its standby; to create it there with its configs: zmsctl \
-                 topic set {topic} --standby {standby}"
+                "warning: the topic does not exist on its standby; to create it there with its configs: {}",
+                zmsctl!("topic set {} --standby {}", topic, standby)
             ));
         }
         if !self.plan && failure.is_none() {

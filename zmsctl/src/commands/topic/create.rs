@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
-use zms_core::metadata::PoolSettings;
+use zms_core::{metadata::PoolSettings, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, EntryName, Format, Safety},
@@ -128,7 +128,8 @@ impl CreateArgs {
         let mut load = PoolLoad::read(context, admin, pool, None).await?;
         if let Some(cluster) = load.holder_of(name) {
             return Err(CommandError::Exists(format!(
-                "topic {name} already exists on cluster {cluster}; `zmsctl topic add {name} --cluster {cluster}` registers it"
+                "topic {name} already exists on cluster {cluster}; `{}` registers it",
+                zmsctl!("topic add {} --cluster {}", name, cluster)
             )));
         }
         let request = self.request();
@@ -194,8 +195,9 @@ impl CreateArgs {
         match admin.add_topic(name, format, cluster, |_| ()).await {
             Ok(_) | Err(AdminError::Exists { .. }) => Ok(()),
             Err(error) => Err(CommandError::Other(format!(
-                "topic {name} was created on cluster {cluster}, but not registered: {error}; after the fix, run \
-                 `zmsctl topic add {name} --cluster {cluster}`"
+                "topic {name} was created on cluster {cluster}, but not registered: {error}; after the fix, \
+                 run `{}`",
+                zmsctl!("topic add {} --cluster {}", name, cluster)
             ))),
         }
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
@@ -83,8 +84,8 @@ impl GrowArgs {
             && let Err(error) = standby::grow(context, &self.name).await
         {
             note(&sanitize(&format!(
-                "warning: {error}; check the standby: zmsctl doctor --topic {}",
-                self.name
+                "warning: {error}; check the standby: {}",
+                zmsctl!("doctor --topic {}", self.name)
             )));
         }
         Ok(view)

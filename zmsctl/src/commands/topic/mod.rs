@@ -15,7 +15,7 @@ mod tail;
 
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, EntryName, StatisticsLogger, TopicMeta},
@@ -319,15 +319,13 @@ fn in_use(
     unswitched: &[UnswitchedGroup],
 ) -> CommandError {
     let groups = unswitched.iter().filter(|unswitched| unswitched.topic == *name);
-    let commands: Vec<_> = groups
-        .map(|it| format!("`zmsctl group set {} --cluster {cluster}`", shell_quoted(&it.group)))
-        .collect();
+    let commands: Vec<_> =
+        groups.map(|it| format!("`{}`", zmsctl!("group set {} --cluster {}", it.group, cluster))).collect();
     let then = if commands.is_empty() { String::new() } else { format!(", then {}", commands.join(", ")) };
     let users = users.join(", ");
     CommandError::Refused(format!(
-        "topic {name} is in use by {users}; to migrate it: `zmsctl topic migrate {name} --to {cluster}`; to switch it manually: add \
-         \
-         --force{then}"
+        "topic {name} is in use by {users}; to migrate it: `{}`; to switch it manually: add --force{then}",
+        zmsctl!("topic migrate {} --to {}", name, cluster)
     ))
 }
 
@@ -344,8 +342,8 @@ fn print_next_steps(
                 unswitched.iter().filter(|unswitched| unswitched.topic == *name)
             {
                 note(&format!(
-                    "group {group} still reads from {old}; next: zmsctl group set {} --cluster {cluster}",
-                    shell_quoted(group)
+                    "group {group} still reads from {old}; next: {}",
+                    zmsctl!("group set {} --cluster {}", group, cluster)
                 ));
             }
         }

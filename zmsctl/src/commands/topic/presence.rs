@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::{consumer::retry_topic, metadata::property::nearest};
+use zms_core::{consumer::retry_topic, metadata::property::nearest, zmsctl};
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
 
 use crate::{
@@ -44,13 +44,15 @@ async fn check(context: &Context, cluster: &ClusterName, topics: &[&TopicName]) 
             let similar = similar.map_or_default(|name| format!(" (did you mean {name}?)"));
             let create = create_command(&admin, topic).await;
             note(&format!(
-                "warning: topic {topic} does not exist on cluster {cluster}{similar}; create it with `{create}`, or remove \
-                 the entry with `zmsctl topic remove {topic}`"
+                "warning: topic {topic} does not exist on cluster {cluster}{similar}; create it with \
+                 `{create}`, or remove the entry with `{}`",
+                zmsctl!("topic remove {}", topic)
             ));
         } else if brokers.is_closed(topic).await? {
             note(&format!(
-                "warning: topic {topic} has a write fence on cluster {cluster}, so every send fails; if a migration has \
-                 taken it to another cluster, register it there instead; otherwise run `zmsctl topic reopen {topic} --cluster {cluster}`"
+                "warning: topic {topic} has a write fence on cluster {cluster}, so every send fails; if a \
+                 migration has taken it to another cluster, register it there instead; otherwise run `{}`",
+                zmsctl!("topic reopen {} --cluster {}", topic, cluster)
             ));
         }
     }
@@ -69,5 +71,5 @@ async fn create_command(admin: &Admin, topic: &TopicName) -> String {
             return role.command(&group, topic);
         }
     }
-    format!("zmsctl topic create {topic} --partitions {partitions}")
+    zmsctl!("topic create {} --partitions {}", topic, partitions).to_string()
 }

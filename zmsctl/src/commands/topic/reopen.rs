@@ -2,6 +2,7 @@
 
 use clap::Args;
 use serde_json::json;
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
@@ -47,9 +48,12 @@ impl ReopenArgs {
         admin.cluster(&cluster).await?;
         ensure_not_moved(context, topic, &cluster).await?;
         let outcome = migrator.reopen(topic, &cluster).await.map_err(|error| match &error {
-            MigrationError::Refused(blockers) if matches!(blockers[..], [Blocker::AnotherMove { .. }]) => CommandError::Refused(format!(
-                "a running migration of {topic} controls the fence on {cluster}; end it first: zmsctl migrate resume {topic}"
-            )),
+            MigrationError::Refused(blockers) if matches!(blockers[..], [Blocker::AnotherMove { .. }]) => {
+                CommandError::Refused(format!(
+                    "a running migration of {topic} controls the fence on {cluster}; end it first: {}",
+                    zmsctl!("migrate resume {}", topic)
+                ))
+            }
             _ => error.into(),
         })?;
         let text = match outcome {

@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     migration::{
@@ -64,7 +65,7 @@ pub(crate) async fn add_to_status(
         let _ = writeln!(text, "{reason}");
     }
     if !selection.record.is_running() && selection.unfinished().next().is_some() {
-        let _ = writeln!(text, "The migration is unfinished; do: zmsctl migrate resume {parent}");
+        let _ = writeln!(text, "The migration is unfinished; do: {}", zmsctl!("migrate resume {}", parent));
     }
     add_rows(selection, value, rows);
     Ok(view)
@@ -78,7 +79,7 @@ pub(crate) async fn verify(
 ) -> Result<Vec<Check>, CommandError> {
     let verify = async |covered: &Covered| {
         if !matches!(covered.stage, Stage::OnTarget) {
-            let remedy = format!("zmsctl migrate resume {parent}");
+            let remedy = zmsctl!("migrate resume {}", parent).to_string();
             return Ok::<_, CommandError>(vec![Check::block(CHECK, covered.describe(), remedy)]);
         }
         let mut checks = migrator.verify(&covered.topic.name).await?.unwrap_or_default();

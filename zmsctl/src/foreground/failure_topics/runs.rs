@@ -7,6 +7,7 @@ use std::{
 
 use serde_json::json;
 use tokio::time::timeout;
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     migration::{
@@ -179,8 +180,9 @@ impl Runs {
     fn unfinished(&self, parent: &TopicName) -> Option<String> {
         let lines: Vec<_> =
             self.topics.iter().filter(|run| !run.has_succeeded()).map(Run::describe).collect();
-        (!lines.is_empty())
-            .then(|| format!("{}\n  to continue: zmsctl migrate resume {parent}", lines.join("\n  ")))
+        (!lines.is_empty()).then(|| {
+            format!("{}\n  to continue: {}", lines.join("\n  "), zmsctl!("migrate resume {}", parent))
+        })
     }
 }
 

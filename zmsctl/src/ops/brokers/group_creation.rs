@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use zms_core::metadata::{BrokerKind, name::shell_quoted};
+use zms_core::{metadata::BrokerKind, zmsctl};
 use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
 
 use crate::{context::run_blocking, error::CommandError, ops::brokers::endpoint::Endpoint};
 
 /// Returns the command that creates the group and leaves its entry as it is.
 pub(crate) fn command(name: &GroupName, cluster: &ClusterName) -> String {
-    format!("zmsctl group set {} --cluster {}", shell_quoted(name), shell_quoted(cluster))
+    zmsctl!("group set {} --cluster {}", name, cluster).to_string()
 }
 
 pub(crate) async fn on_cluster(

@@ -12,7 +12,7 @@ use std::{
 };
 
 use tokio::sync::{Mutex, OnceCell};
-use zms_core::metadata::name::shell_quoted;
+use zms_core::command::quoted;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::Admin,
@@ -180,7 +180,7 @@ impl Brokers {
     }
 
     pub(crate) async fn group(&self, group: &str) -> Result<BrokerGroup, Problem> {
-        let what = format!("cannot describe the group {}", shell_quoted(group));
+        let what = format!("cannot describe the group {}", quoted(group));
         let group = group.to_owned();
         self.request(&what, move |it| it.inspector.group(&group, it.timeout)).await
     }

@@ -1,6 +1,6 @@
 //! Reports the partitions that the SDK would read from their start if it took over a plain group.
 
-use zms_core::{consumer::start_offset::unread_offsets, metadata::name::shell_quoted};
+use zms_core::{consumer::start_offset::unread_offsets, zmsctl};
 use zms_sdk::{
     GroupName, TopicName,
     spi::{CommittedOffset, LogRange},
@@ -30,7 +30,8 @@ pub(super) fn check(
     if partitions.is_empty() {
         return None;
     }
-    let flags: Vec<_> = partitions.iter().map(|partition| format!("--partition {partition}")).collect();
+    let reset =
+        zmsctl!("group reset-offsets {} --topic {}", group, topic).each("--partition {}", &partitions);
     let found = format!(
         "has no offset on {} of topic {topic}, with up to {}",
         partition_list(&partitions),
@@ -39,10 +40,6 @@ pub(super) fn check(
     Some(
         Finding::note(format!("group {group}"), found)
             .means("a consumer of this SDK would handle them all, even with consumeFrom=latest")
-            .action(format!(
-                "to skip them, stop the group and run `zmsctl group reset-offsets {} --topic {topic} {} --to latest`",
-                shell_quoted(group),
-                flags.join(" ")
-            )),
+            .action(format!("to skip them, stop the group and run `{}`", reset.fixed("--to latest"))),
     )
 }

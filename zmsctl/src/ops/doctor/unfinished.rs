@@ -1,6 +1,6 @@
 //! Reports the migrations and drains that have not ended, and whether a process runs them.
 
-use zms_core::migration::Record;
+use zms_core::{migration::Record, zmsctl};
 use zms_sdk::{
     TopicName,
     admin::{Admin, AdminError},
@@ -29,7 +29,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Result<
             format!("has an unfinished drain ({}); {}", drain.counts(), drain.coordinators.describe());
         Finding::warning(format!("cluster {}", drain.cluster), found)
             .means("its remaining topics do not migrate")
-            .action(format!("`{}` continues it with its stored options", drain.continuation()))
+            .action(format!("`{}` continues it with its stored options", drain.continuation))
     }));
     Ok(findings)
 }
@@ -54,9 +54,9 @@ fn migration(topic: &TopicName, record: &Record, coordinators: &Coordinators) ->
     } else {
         "until it ends, groups may not receive new messages"
     };
-    let status = format!("`zmsctl migrate status {topic}` shows what it waits for");
+    let status = format!("`{}` shows what it waits for", zmsctl!("migrate status {}", topic));
     let action = if coordinators.is_empty() {
-        format!("`zmsctl migrate resume {topic}`; {status}")
+        format!("`{}`; {status}", zmsctl!("migrate resume {}", topic))
     } else {
         format!("let that command continue; {status}")
     };

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use zms_core::{
     metadata::path,
     migration::{ConfigFence, Owner, Record, failover::standby_of, is_fence_config},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -196,9 +197,10 @@ impl Alteration {
             && inventory.owner(&copy).await? == Owner::Other
         {
             return Err(Problem::refused(format!(
-                "nothing shows that the topic of this name on the standby {name} is ours; if it is, run `zmsctl topic \
-                 set {0} --adopt {name}`, and otherwise `zmsctl topic set {0} --no-standby`",
-                topic.name
+                "nothing shows that the topic of this name on the standby {name} is ours; if it is, run \
+                 `{}`, and otherwise `{}`",
+                zmsctl!("topic set {} --adopt {}", topic.name, name),
+                zmsctl!("topic set {} --no-standby", topic.name)
             )));
         }
         for change in changes.iter_mut().filter(|change| change.to.is_none()) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use zms_core::{metadata::BrokerKind, routing::resolve::ASSUMED_PRODUCER_EXPIRATION};
+use zms_core::{metadata::BrokerKind, routing::resolve::ASSUMED_PRODUCER_EXPIRATION, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError, ClusterMeta},
@@ -77,7 +77,8 @@ pub(crate) async fn record_producer_expiration(
         Ok(found) => drop(admin.set_cluster(name, |it| it.set_producer_expiration(found)).await?),
         Err(error) => {
             return Ok(Some(format!(
-                "cannot read the producer expiration ({error}). Once that is resolved, run: zmsctl doctor --cluster {name}"
+                "cannot read the producer expiration ({error}). Once that is resolved, run: {}",
+                zmsctl!("doctor --cluster {}", name)
             )));
         }
     }

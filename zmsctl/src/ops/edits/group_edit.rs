@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{Admin, Format, GroupMeta, Safety},
@@ -143,8 +144,9 @@ pub(crate) async fn common_cluster(admin: &Admin, topics: &[TopicName]) -> Resul
         let other = admin.topic(topic).await?.cluster;
         if other != cluster {
             return Err(CommandError::Refused(format!(
-                "the topics of a group must be on one cluster, but {first} is on {cluster} and {topic} is on {other}; \
-                 migrate one first, for example: zmsctl topic migrate {topic} --to {cluster}"
+                "the topics of a group must be on one cluster, but {first} is on {cluster} and {topic} is on \
+                 {other}; migrate one first, for example: {}",
+                zmsctl!("topic migrate {} --to {}", topic, cluster)
             )));
         }
     }

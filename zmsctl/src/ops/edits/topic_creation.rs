@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     producer::FailureKind,
@@ -54,8 +55,9 @@ fn create_new(
     })?;
     let exists = |details: &str| {
         CommandError::Exists(format!(
-            "topic {name} already exists on cluster {cluster}{details}; if it is not in the registry, `zmsctl topic \
-             add {name} --cluster {cluster}` registers it"
+            "topic {name} already exists on cluster {cluster}{details}; if it is not in the registry, `{}` \
+             registers it",
+            zmsctl!("topic add {} --cluster {}", name, cluster)
         ))
     };
     if let Some(found) = found {

@@ -6,6 +6,7 @@ use futures_util::{StreamExt, stream};
 use zms_core::{
     migration::{Owner, Phase},
     stats::statistics::is_internal,
+    zmsctl,
 };
 use zms_sdk::{ClusterName, TopicName, migration::hand_over::Claim};
 
@@ -36,7 +37,7 @@ impl LeftBehind {
     pub(crate) fn remedy(&self, cluster: &ClusterName) -> String {
         match self.losses.as_deref() {
             Ok([loss, ..]) if loss.kind != Kind::DeadLetters => loss.remedy.clone(),
-            Ok(_) => format!("`zmsctl topic retire {} --cluster {cluster}` moves them", self.topic),
+            Ok(_) => format!("`{}` moves them", zmsctl!("topic retire {} --cluster {}", self.topic, cluster)),
             Err(_) => "fix the cause".to_owned(),
         }
     }
@@ -77,15 +78,19 @@ impl Inventory<'_> {
                         format!("may not have finished topic {topic} on {cluster} ({reason})")
                     }
                 };
-                found.push(format!("plain group {group} {state}; see `zmsctl migrate status {topic}`"));
+                found.push(format!(
+                    "plain group {group} {state}; see `{}`",
+                    zmsctl!("migrate status {}", topic)
+                ));
             }
             let states = migrator.hand_overs(&topic).await.map_err(CommandError::from)?;
             let running =
                 states.iter().filter(|it| it.drained && it.cluster == *cluster && !it.members.is_empty());
             found.extend(running.map(|it| {
                 format!(
-                    "plain group {} still runs on {cluster}; see `zmsctl migrate status {topic}`",
-                    it.group
+                    "plain group {} still runs on {cluster}; see `{}`",
+                    it.group,
+                    zmsctl!("migrate status {}", topic)
                 )
             }));
             // The groups that the cluster lists do not depend on the registry, unless a migration has left
@@ -93,8 +98,8 @@ impl Inventory<'_> {
             let left_behind = migrator.share_claims(&topic, cluster, &BTreeSet::new()).await;
             found.extend(left_behind.map_err(CommandError::from)?.iter().map(|group| {
                 format!(
-                    "share group {group} may not have finished topic {topic} on {cluster}; see `zmsctl migrate \
-                     status {topic}`"
+                    "share group {group} may not have finished topic {topic} on {cluster}; see `{}`",
+                    zmsctl!("migrate status {}", topic)
                 )
             }));
         }

@@ -2,11 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zms_core::{
-    consumer::start_offset::unread_offsets,
-    metadata::{name::shell_quoted, path},
-    migration::GroupState,
-};
+use zms_core::{consumer::start_offset::unread_offsets, metadata::path, migration::GroupState, zmsctl};
 use zms_sdk::{
     ClusterName, GroupName,
     admin::GroupMeta,
@@ -201,10 +197,9 @@ impl Search<'_> {
         let claims = claims.map_err(CommandError::from)?;
         if let Some(first) = claims.first() {
             let remedy = format!(
-                "check their lag with kafka-share-groups.sh, and dismiss each that needs none of these records, \
-                 as in `zmsctl migrate dismiss {} {}`",
-                topic.name,
-                shell_quoted(first)
+                "check their lag with kafka-share-groups.sh, and dismiss each that needs none of these \
+                 records, as in `{}`",
+                zmsctl!("migrate dismiss {} {}", topic.name, first)
             );
             let names = first_few(&claims.iter().map(String::as_str).collect::<Vec<_>>());
             self.losses.push(Loss::new(Kind::UnlistedGroups, Some(&names), self.total(), remedy));
@@ -234,8 +229,8 @@ impl Search<'_> {
                 .collect();
             self.covered.extend(ranges.iter().map(|(partition, _)| *partition));
             let remedy = format!(
-                "let the group read them or dismiss it, as `zmsctl migrate status {}` shows",
-                topic.name
+                "let the group read them or dismiss it, as `{}` shows",
+                zmsctl!("migrate status {}", topic.name)
             );
             self.losses.retain(|loss| !is_own(loss));
             self.losses.push(Loss::new(Kind::Unread, Some(&group), self.copy.count(ranges).await, remedy));
@@ -263,9 +258,8 @@ impl Search<'_> {
         let found = letters_in_copy(context, log, elsewhere, any_group).await?;
         for (group, letters) in found.only_here {
             let remedy = format!(
-                "replay them: zmsctl dlq replay {} --dead-letter-topic {}",
-                shell_quoted(&group),
-                topic.name
+                "replay them: {}",
+                zmsctl!("dlq replay {} --dead-letter-topic {}", group, topic.name)
             );
             let loss = Loss::new(Kind::DeadLetters, Some(group.as_str()), letters.len() as u64, remedy);
             self.losses.push(Loss { letters, ..loss });

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 use zms_sdk::{ClusterName, TopicName};
 
 use super::{Inventory, internal_names::has_internal_name};
@@ -100,7 +100,5 @@ impl Remainder {
 pub(crate) fn import_command<'a>(cluster: &ClusterName, topics: impl IntoIterator<Item = &'a str>) -> String {
     let (internal, ordinary): (Vec<_>, Vec<_>) = topics.into_iter().partition(|name| has_internal_name(name));
     let all = (!internal.is_empty() && !ordinary.is_empty()).then_some("*");
-    let flags: Vec<_> =
-        all.into_iter().chain(internal).map(|name| format!(" --match {}", shell_quoted(name))).collect();
-    format!("zmsctl cluster import {cluster}{}", flags.concat())
+    zmsctl!("cluster import {}", cluster).each("--match {}", all.into_iter().chain(internal)).into()
 }

@@ -6,6 +6,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError},
@@ -49,6 +50,8 @@ pub(crate) struct DrainStatus {
     pub(crate) migrated: Vec<String>,
     pub(crate) running: Vec<String>,
     pub(crate) coordinators: Coordinators,
+    /// The command that continues the drain.
+    pub(crate) continuation: String,
 }
 
 fn count<S: serde::Serializer>(names: &[String], to: S) -> Result<S::Ok, S::Error> {
@@ -118,6 +121,7 @@ impl DrainJob {
             total: stages.len() - in_stage(Stage::Removed).count(),
             migrated: in_stage(Stage::Migrated).map(|(_, topic)| topic.to_string()).collect(),
             running: in_stage(Stage::Running).map(|(_, topic)| topic.to_string()).collect(),
+            continuation: zmsctl!("cluster drain {}", cluster).into(),
             coordinators: Coordinators::of(&Presences::read(admin.registry(), Some(subject)).await?, subject),
         })
     }
@@ -174,11 +178,6 @@ impl DrainStatus {
             self.migrated.len(),
             self.running.len()
         )
-    }
-
-    /// Returns the command that continues the drain.
-    pub(crate) fn continuation(&self) -> String {
-        format!("zmsctl cluster drain {}", self.cluster)
     }
 }
 

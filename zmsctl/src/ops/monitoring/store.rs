@@ -136,6 +136,8 @@ pub(crate) struct MigrationRow {
     pub(crate) started_at_ms: Option<u64>,
     pub(crate) begun_by: Option<String>,
     pub(crate) coordinators: Coordinators,
+    /// The command that continues the migration.
+    pub(crate) continuation: String,
 }
 
 impl MigrationRow {

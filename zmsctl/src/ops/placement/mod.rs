@@ -17,6 +17,7 @@ use futures_util::future::join_all;
 use zms_core::{
     metadata::PoolSettings,
     placement::{self, Pool},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -156,8 +157,8 @@ fn members_of(snapshot: &Snapshot, pool: &str) -> Result<BTreeMap<ClusterName, P
 
 pub(crate) fn no_such_pool(pool: &str) -> CommandError {
     CommandError::Missing(format!(
-        "no cluster is in pool {pool}; `zmsctl pool show` lists the pools, and `zmsctl cluster set NAME --pool {pool}` \
-         adds a cluster"
+        "no cluster is in pool {pool}; `zmsctl pool show` lists the pools, and `{}` adds a cluster",
+        zmsctl!("cluster set NAME --pool {}", pool)
     ))
 }
 

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, stream};
-use zms_core::{placement::Assignment, stats::statistics::is_internal};
+use zms_core::{placement::Assignment, stats::statistics::is_internal, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     migration::{
@@ -61,7 +61,8 @@ impl Rebalance {
         match load.members.iter().find_map(|it| Some((&it.name, it.problem()?))) {
             None => Ok(()),
             Some((cluster, problem)) => Err(CommandError::Unavailable(format!(
-                "{problem}; fix that, or take the cluster out of the pool: zmsctl cluster set {cluster} --no-pool"
+                "{problem}; fix that, or take the cluster out of the pool: {}",
+                zmsctl!("cluster set {} --no-pool", cluster)
             ))),
         }
     }
@@ -114,7 +115,7 @@ impl Rebalance {
             if !backlog.is_empty() {
                 let detail =
                     format!("its migration waits for {}, which is not running", loss::listed(&backlog));
-                let remedy = format!("start the group, or see `zmsctl migrate status {topic}`");
+                let remedy = format!("start the group, or see `{}`", zmsctl!("migrate status {}", topic));
                 resumed.remove(&topic);
                 checked.blocked.insert(topic, Check::block(BACKLOG, detail, remedy));
             }

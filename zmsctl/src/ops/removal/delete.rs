@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use zms_core::{
     metadata::path,
     migration::{DeletionLock, Owner, Record},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, TopicName,
@@ -97,8 +98,10 @@ impl Deletion {
                 let detail = format!(
                     "a topic of this name on {cluster} is left alone, because nothing shows that it is ours"
                 );
-                let remedy =
-                    format!("if it is, first run: zmsctl topic set {} --adopt {cluster}", self.topic.name);
+                let remedy = format!(
+                    "if it is, first run: {}",
+                    zmsctl!("topic set {} --adopt {}", self.topic.name, cluster)
+                );
                 return self.checks.push(Check::warn(CLUSTERS, detail, remedy));
             }
             Err(problem) => return self.add_unread(cluster, &problem),

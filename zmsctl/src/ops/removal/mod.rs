@@ -7,6 +7,7 @@ pub(crate) mod delete;
 mod lock;
 pub(crate) mod retire;
 
+use zms_core::zmsctl;
 use zms_sdk::migration::{Check, CheckStatus};
 
 use super::{inventory::TopicCopy, problem::Problem};
@@ -44,7 +45,7 @@ async fn check_deletable(copy: &TopicCopy) -> Option<Check> {
             return Some(Check::block(
                 NAME,
                 detail,
-                format!("remove only its entry: zmsctl topic remove {topic}"),
+                format!("remove only its entry: {}", zmsctl!("topic remove {}", topic)),
             ));
         }
         Err(problem) => return Some(unknown(NAME, &problem)),

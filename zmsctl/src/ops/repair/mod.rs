@@ -6,7 +6,10 @@ mod copies;
 pub(crate) mod plan;
 mod survey;
 
-use zms_core::migration::restore::{Doubt, locate};
+use zms_core::{
+    migration::restore::{Doubt, locate},
+    zmsctl,
+};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{LiveClient, StrayClient},
@@ -40,7 +43,8 @@ pub(crate) async fn ensure_not_moved(
     match survey.sign_of_restore().filter(|_| is_elsewhere) {
         Some(sign) => Err(Problem::refused(format!(
             "nothing was changed, because the registry may have been restored: topic {topic} {sign}; run `{REPAIR}`, or \
-             `{REPAIR} --topic {topic} --to {cluster}` if it does belong on {cluster}"
+             `{}` if it does belong on {cluster}",
+            zmsctl!("doctor --repair --topic {} --to {}", topic, cluster)
         ))),
         None => Ok(()),
     }

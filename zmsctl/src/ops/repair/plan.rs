@@ -10,13 +10,14 @@ use zms_core::{
         GroupRecord,
         restore::{CopyState, Doubt, Stray, locate, rebuild},
     },
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{Admin, StrayClient, TopicRepair},
 };
 
-use super::{REPAIR, Survey, Surveyor};
+use super::{Survey, Surveyor};
 use crate::{
     ops::{CONCURRENCY, problem::Problem},
     text::first_few,
@@ -96,14 +97,14 @@ impl Surveyor<'_> {
         changes.extend(record_changes(survey, &repair));
         let mut next = Vec::new();
         if repair.nodes.record.is_running() {
-            next.push(format!("zmsctl migrate resume {topic}"));
+            next.push(zmsctl!("migrate resume {}", topic).to_string());
         }
         match evidence.state(home) {
             CopyState::Fenced if !repair.nodes.record.is_running() => {
-                next.push(format!("zmsctl topic reopen {topic} --cluster {home}"));
+                next.push(zmsctl!("topic reopen {} --cluster {}", topic, home).to_string());
             }
             CopyState::Missing => {
-                next.push(format!("zmsctl topic create {topic} --cluster {home} --partitions <N>"));
+                next.push(zmsctl!("topic create {} --cluster {} --partitions <N>", topic, home).to_string());
             }
             _ => {}
         }
@@ -156,7 +157,8 @@ impl Surveyor<'_> {
 /// Returns the topic's cluster, or why it is left alone and what to do about that.
 fn verified_home(survey: &Survey) -> Result<ClusterName, String> {
     let Survey { topic, evidence, unread, .. } = survey;
-    let choose = format!("name its cluster with `{REPAIR} --topic {topic} --to CLUSTER`");
+    let choose =
+        format!("name its cluster with `{}`", zmsctl!("doctor --repair --topic {} --to CLUSTER", topic));
     let doubt = match (locate(evidence), unread.keys().next()) {
         // A copy without a fence can have a successor on any cluster, so only its clients can vouch for it.
         (Ok(_), Some(cluster)) if evidence.claims.is_empty() && !evidence.record.is_running() => {
@@ -167,17 +169,19 @@ fn verified_home(survey: &Survey) -> Result<ClusterName, String> {
     };
     Err(match &doubt {
         Doubt::UnknownCluster(cluster) => {
-            format!("{doubt}; add it with `zmsctl cluster add {cluster}`, and run this again")
+            format!("{doubt}; add it with `{}`, and run this again", zmsctl!("cluster add {}", cluster))
         }
         Doubt::Unread(cluster) => {
             let cause = unread.get(cluster).map_or_else(|| doubt.to_string(), ToString::to_string);
             format!(
-                "{cause}; fix that, with `zmsctl cluster set {cluster}` if the entry is out of date, or {choose}"
+                "{cause}; fix that, with `{}` if the entry is out of date, or {choose}",
+                zmsctl!("cluster set {}", cluster)
             )
         }
         Doubt::AllFenced => format!("{doubt}; add the cluster that the registry lacks, or {choose}"),
         Doubt::Nowhere => format!(
-            "{doubt}; add the cluster that the registry lacks, or run `zmsctl topic remove {topic}` if the topic was deleted"
+            "{doubt}; add the cluster that the registry lacks, or run `{}` if the topic was deleted",
+            zmsctl!("topic remove {}", topic)
         ),
         Doubt::Several(_) | Doubt::Unproven(_) => format!("{doubt}; {choose}"),
     })

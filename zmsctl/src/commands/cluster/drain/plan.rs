@@ -1,7 +1,7 @@
 //! `zmsctl cluster drain --plan`, organised by the decisions that the operator has to make.
 
 use serde_json::{Value, json};
-use zms_core::metadata::name::shell_quoted;
+use zms_core::{command::quoted, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     migration::{Check, MigrationPlan, Preflight, Risk, TopicPlan},
@@ -138,7 +138,8 @@ impl Drain<'_> {
     fn groups(&self, digest: &Digest) -> Vec<String> {
         let mut lines = group_lines(digest.groups());
         if digest.groups().iter().any(|group| group.client == "plain" && group.running == Some(false)) {
-            let dismiss = format!("zmsctl migrate dismiss --cluster {} --state stopped --plan", self.from);
+            let dismiss =
+                zmsctl!("migrate dismiss --cluster {} --state stopped --plan", self.from).to_string();
             lines.push(wrap::hanging("  ", &format!("To give up the dead ones: {dismiss}")));
         }
         lines
@@ -152,16 +153,17 @@ impl Drain<'_> {
         flags.sort();
         flags.dedup();
         let added: Vec<_> = flags.iter().map(|flag| format!(" {}", shown(flag))).collect();
-        let command = command_line::without_plan() + &added.concat();
+        let command = command_line::without_plan(&added.concat());
+        let plan = command_line::without_plan(&(added.concat() + " --plan"));
         if resolved.contains(&None) {
-            return Ok(format!("Next, after you have resolved each block: {command} --plan"));
+            return Ok(format!("Next, after you have resolved each block: {plan}"));
         }
         // Accepting the restarts changes no check.
         if flags.iter().any(|flag| flag != ACCEPT_RESTARTS) {
             let words = [self.words.clone(), flags].concat();
             let changed = Drain { choices: Choices::parse(&words)?, words, ..*self };
             if Plan::blocked(&changed.check().await?.0).next().is_some() {
-                return Ok(format!("Next: {command} --plan"));
+                return Ok(format!("Next: {plan}"));
             }
         }
         Ok(format!("Next: {command}"))
@@ -194,5 +196,6 @@ fn flags_for(Finding { check, topics }: &Finding) -> Option<Vec<String>> {
 
 fn shown(flag: &str) -> String {
     flag.split_once('=')
-        .map_or_else(|| flag.to_owned(), |(name, value)| format!("{name} {}", shell_quoted(value)))
+        .filter(|(_, value)| !value.starts_with('-'))
+        .map_or_else(|| flag.to_owned(), |(name, value)| format!("{name} {}", quoted(value)))
 }

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
+use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
@@ -136,7 +137,7 @@ impl Drain<'_> {
         let mut view = View::Report { value, text: results(ended, preflights), failure };
         view = fence::add_to_drain_report(context, ended, view).await;
         if let View::Report { text, .. } = &mut view {
-            let next = format!("To continue: zmsctl cluster drain {from}");
+            let next = format!("To continue: {}", zmsctl!("cluster drain {}", from));
             let lines = left.lines.into_iter().chain([message]).chain((!is_complete).then_some(next));
             text.extend(lines.map(|line| line + "\n"));
         }

@@ -78,7 +78,7 @@ impl Table {
             Self::Clients => &["role", "of", "ip", "instance", "version", "started", "moves"],
             Self::Migrations => &[
                 "topic", "id", "from", "to", "mode", "phase", "phases", "description", "startedAtMs", "begunBy",
-                "coordinators", "waitsFor", "progress", "checkedAtMs",
+                "coordinators", "continuation", "waitsFor", "progress", "checkedAtMs",
             ],
             Self::Finished => &["topic", "from", "to", "outcome", "endedAtMs"],
             Self::Findings => &["severity", "subject", "subjects", "found", "meaning", "action"],

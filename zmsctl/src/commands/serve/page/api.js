@@ -54,6 +54,7 @@
  * @property {number} migrated
  * @property {string} counts
  * @property {Coordinator[]} coordinators
+ * @property {string} continuation
  * @property {string[]} waitsFor
  *
  * @typedef {object} Migration
@@ -64,6 +65,7 @@
  * @property {string} phase
  * @property {string[] | null} phases
  * @property {Coordinator[]} coordinators
+ * @property {string} continuation
  * @property {string} description
  * @property {number | null} startedAtMs
  * @property {string | null} begunBy

@@ -7,7 +7,8 @@ import { blocker, coordinators } from './table.js';
 /** @import { Drain, Status } from './api.js' */
 
 /** @type {(drain: Drain, status: Status) => Element} */
-function drain({ cluster, to, options, total, migrated, counts, coordinators: owners, waitsFor }, status) {
+function drain(row, status) {
+  const { cluster, to, options, total, migrated, counts, coordinators: owners, continuation, waitsFor } = row;
   return html(
     'article',
     { class: 'drain' },
@@ -18,7 +19,7 @@ function drain({ cluster, to, options, total, migrated, counts, coordinators: ow
       html('progress', { max: total, value: migrated, 'aria-label': `Migrated topics of ${cluster}` }),
       html('span', {}, counts),
     ),
-    coordinators(owners, `zmsctl cluster drain ${cluster}`),
+    coordinators(owners, continuation),
     waitsFor.map(blocker),
     html('small', {}, options.join(' ')),
   );

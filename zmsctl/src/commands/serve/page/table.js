@@ -159,7 +159,7 @@ export const blocker = (text) => html('p', { class: 'blocker' }, html('b', {}, '
  */
 export function coordinators(all, resume) {
   if (all.length === 0) {
-    return html('p', { class: 'owner' }, badge('no coordinator', 'bad'), prose(` To continue it: \`${resume}\``));
+    return html('p', { class: 'owner' }, badge('no coordinator', 'bad'), ' To continue it: ', html('code', {}, resume));
   }
   const names = all.map(({ user, host, command }) => `${user ?? '?'} on ${host ?? '?'}, with \`${command}\``);
   return html('p', { class: 'owner' }, prose(`Run by ${names.join(', and by ')}`));
@@ -190,7 +190,7 @@ export function migration(row, status) {
       html('ol', { class: 'phases', 'aria-label': 'Phases' }, phases),
     ),
     html('p', {}, row.description),
-    coordinators(row.coordinators, `zmsctl migrate resume ${row.topic}`),
+    coordinators(row.coordinators, row.continuation),
     (row.waitsFor ?? []).map(blocker),
     html('small', {}, [...(row.progress ?? []), started, checked].filter(Boolean).join(' · ')),
   );

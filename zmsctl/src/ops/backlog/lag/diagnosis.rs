@@ -5,8 +5,8 @@ use serde::Serialize;
 use serde_json::Value;
 use zms_core::{
     consumer::member_health::{MemberHealth, MemberProblem},
-    metadata::name::shell_quoted,
     migration::failover::ClientReport,
+    zmsctl,
 };
 use zms_sdk::{GroupName, admin::LiveClient};
 
@@ -128,10 +128,9 @@ impl Member {
                 continue;
             }
             let command = partitions.first().zip(offset).map(|(partition, offset)| {
-                // Anyone may create a registration, and an operator pastes this.
-                let [topic, cluster] = [topic, cluster.as_str()].map(shell_quoted);
                 let count = last_offset.unwrap_or(offset).abs_diff(offset).saturating_add(1);
-                format!("zmsctl topic tail {topic} --from {cluster}/{partition}@{offset} --max {count}")
+                zmsctl!("topic tail {} --from {}/{}@{} --max {}", topic, cluster, partition, offset, count)
+                    .to_string()
             });
             let (instance, topic, cluster) = (self.instance.clone(), topic.to_owned(), cluster.clone());
             causes.push(LagCause {

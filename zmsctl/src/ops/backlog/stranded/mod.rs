@@ -4,13 +4,13 @@ pub(crate) mod migrated;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt::Write as _,
+    fmt::{Display, Write as _},
     sync::Arc,
     time::{Duration, Instant},
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
-use zms_core::{consumer::start_offset::unread_offsets, metadata::name::shell_quoted};
+use zms_core::{consumer::start_offset::unread_offsets, zmsctl};
 use zms_sdk::{
     ClusterName, GroupName,
     admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta},
@@ -114,7 +114,7 @@ impl Query {
 }
 
 impl Report {
-    fn add_unknown(&mut self, query: &Query, error: &dyn std::fmt::Display) {
+    fn add_unknown(&mut self, query: &Query, error: &dyn Display) {
         let first = || Unknown { groups: BTreeSet::new(), first_error: error.to_string() };
         self.unknown.entry(query.cluster.clone()).or_insert_with(first).groups.insert(query.group.clone());
     }
@@ -230,16 +230,15 @@ impl Unread {
         if !self.needs_reopening {
             return self.reading_steps();
         }
-        let reopen = format!("`zmsctl topic reopen {} --cluster {cluster}`", meta.topic);
+        let reopen = format!("`{}`", zmsctl!("topic reopen {} --cluster {}", meta.topic, cluster));
         format!("{reopen} lifts a migration's seal; then {}", self.reading_steps())
     }
 
     fn reading_steps(&self) -> String {
         let Query { cluster, group, meta, topic_cluster } = &self.query;
-        let group = shell_quoted(group.as_str());
-        let lag = format!("`zmsctl group lag {group} --cluster {cluster}`");
-        let visit = format!("`zmsctl group set {group} --cluster {cluster} --force`");
-        let back = format!("`zmsctl group set {group} --cluster {topic_cluster}`");
+        let lag = format!("`{}`", zmsctl!("group lag {} --cluster {}", group, cluster));
+        let visit = format!("`{}`", zmsctl!("group set {} --cluster {} --force", group, cluster));
+        let back = format!("`{}`", zmsctl!("group set {} --cluster {}", group, topic_cluster));
         if cluster == topic_cluster {
             return format!("{back} returns the group to its topic's cluster");
         }
@@ -250,16 +249,21 @@ impl Unread {
             return format!("check that {lag} reaches 0");
         }
         // Without committed offsets, a member that starts there would follow `consumeFrom`.
-        let reset = format!("zmsctl group reset-offsets {group} --cluster {cluster} --to");
+        let reset =
+            |to: &dyn Display| zmsctl!("group reset-offsets {} --cluster {} --to {}", group, cluster, to);
         let mut resets = String::new();
         for (offset, partitions) in &self.start_offsets {
             let is_all = !self.has_offsets && self.start_offsets.len() == 1;
-            let flags: Vec<_> =
-                partitions.iter().filter(|_| !is_all).map(|id| format!(" --partition {id}")).collect();
-            let _ = write!(resets, "`{reset} {offset}{}`, ", flags.concat());
+            let _ = write!(
+                resets,
+                "`{}`, ",
+                reset(offset).each("--partition {}", partitions.iter().filter(|_| !is_all))
+            );
         }
         format!(
-            "run {resets}{visit}, let the service run until {lag} shows 0, then run {back}. To skip them instead: `{reset} latest`"
+            "run {resets}{visit}, let the service run until {lag} shows 0, then run {back}. To skip them \
+             instead: `{}`",
+            reset(&"latest")
         )
     }
 }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, stream};
 use zms_core::{
-    metadata::name::shell_quoted,
     migration::{HistoryCopy, hand_over::PlainGroup},
     stats::statistics,
+    zmsctl,
 };
 use zms_sdk::{
     GroupName, TopicName,
@@ -241,8 +241,7 @@ fn remove_former_topics(name: &str, group: &mut BrokerGroup, existing: &Listing)
     group.offsets.retain(|topic, _| assigned.contains(topic));
     Some(format!(
         "group {name} has offsets on {former}, which is left out because none of its members consumes it; if a \
-         stopped one does: zmsctl group set {} --topic {},{former}",
-        shell_quoted(name),
-        Vec::from_iter(assigned).join(",")
+         stopped one does: {}",
+        zmsctl!("group set {} --topic {},{}", name, Vec::from_iter(assigned).join(","), former)
     ))
 }

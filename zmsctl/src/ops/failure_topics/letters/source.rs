@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use zms_core::command::quoted;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
     admin::{Admin, AdminError, Link, LinkSource},
@@ -67,8 +68,10 @@ impl Search {
             match async { copy?.log(context.timeout()).await }.await {
                 Ok(log) => logs.push(log),
                 Err(error) if hosts.all.contains(&name) => {
-                    let message =
-                        format!("{error}; to go on without the letters there, add --skip-cluster {name}");
+                    let message = format!(
+                        "{error}; to go on without the letters there, add --skip-cluster {}",
+                        quoted(&name)
+                    );
                     return Err(CommandError::WithCode { message, code: error.code() });
                 }
                 Err(error) => {

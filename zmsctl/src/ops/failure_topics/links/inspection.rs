@@ -5,6 +5,7 @@ use std::sync::Arc;
 use zms_core::{
     consumer::retry_topic::{self, DUE_HEADER, SettingFault},
     migration::{ConfigFence, is_fence_config},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -203,10 +204,13 @@ impl Description {
         let needed = largest.size_limit().filter(|needed| *needed > limit)?;
         let remedy = if self.has_own_settings {
             format!(
-                "`zmsctl topic alter {} --config {}={}`",
-                self.topic,
-                ConfigFence::LIMIT,
-                needed + HEADER_ALLOWANCE
+                "`{}`",
+                zmsctl!(
+                    "topic alter {} --config {}={}",
+                    self.topic,
+                    ConfigFence::LIMIT,
+                    needed + HEADER_ALLOWANCE
+                )
             )
         } else {
             format!("raise maxMessageSize on the brokers of cluster {}", self.cluster)

@@ -6,7 +6,7 @@ pub(crate) mod setup;
 
 use std::fmt;
 
-use zms_core::{consumer::retry_topic, metadata::name::shell_quoted};
+use zms_core::{consumer::retry_topic, zmsctl};
 use zms_sdk::{GroupName, TopicName, admin::GroupMeta};
 
 /// The purpose of a linked topic.
@@ -57,16 +57,13 @@ impl Role {
     }
 
     pub(crate) fn unlink_command(self, group: &GroupName) -> String {
-        format!("zmsctl group set {} {} false", shell_quoted(group), self.flag())
+        zmsctl!("group set {}", group).fixed(self.flag()).fixed("false").into()
     }
 
     /// Returns the command that sets up `topic` and links it.
     pub(crate) fn command(self, group: &GroupName, topic: &TopicName) -> String {
-        let command = format!("zmsctl group set {} {}", shell_quoted(group), self.flag());
-        match self {
-            Self::Retries => command,
-            Self::DeadLetters => format!("{command} {topic}"),
-        }
+        let name = (self == Self::DeadLetters).then_some(topic);
+        zmsctl!("group set {}", group).fixed(self.flag()).each("{}", name).into()
     }
 }
 

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, fmt};
 use zms_core::{
     consumer::retry_topic,
     migration::{ConfigFence, failover::standby_of},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -194,7 +195,8 @@ impl SetUp {
         }
         if !is_registered {
             texts.push(format!(
-                "before that, register it with `zmsctl topic add {topic} --cluster {cluster}`"
+                "before that, register it with `{}`",
+                zmsctl!("topic add {} --cluster {}", topic, cluster)
             ));
         }
         Err(Problem::refused(format!("{}; then run this again", texts.join("; "))))
@@ -286,9 +288,10 @@ impl Link<'_> {
             && inspection.logs(topic, cluster).await?.iter().any(|log| log.low < log.high)
         {
             return Err(self.refusal(&format!(
-                    "it has records on cluster {cluster} and is not registered; if they are this group's, first run \
-                     `zmsctl topic add {topic} --cluster {cluster}`"
-                )));
+                "it has records on cluster {cluster} and is not registered; if they are this group's, first \
+                 run `{}`",
+                zmsctl!("topic add {} --cluster {}", topic, cluster)
+            )));
         }
         if self.found.is_some() && inspection.brokers(cluster).await?.is_closed(topic).await? {
             return Err(self.refusal(&format!(

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use zms_core::zmsctl;
 use zms_sdk::{GroupName, admin::AdminError};
 
 use super::{
@@ -142,7 +143,8 @@ fn lag(rule: &Rule, lag: Lag) -> Result<Value, CommandError> {
     } else {
         let name = &rule.name;
         Err(CommandError::Unavailable(format!(
-            "the lag is {lag}; `zmsctl group lag {name}` says what is missing"
+            "the lag is {lag}; `{}` says what is missing",
+            zmsctl!("group lag {}", name)
         )))
     }
 }

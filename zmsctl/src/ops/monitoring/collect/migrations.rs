@@ -7,7 +7,7 @@ use std::{collections::HashSet, sync::Arc};
 use futures_util::{StreamExt, future::join_all, stream};
 use serde_json::{Value, json};
 use tokio::{sync::OnceCell, time::sleep};
-use zms_core::{metadata::path, migration::MigrationRecord};
+use zms_core::{metadata::path, migration::MigrationRecord, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
@@ -65,6 +65,7 @@ impl Collectors {
         let presences = Presences::read(&registry, None).await.map_err(AdminError::from)?;
         for row in &mut rows {
             let Ok(topic) = TopicName::new(&row.topic) else { continue };
+            row.continuation = zmsctl!("migrate resume {}", topic).into();
             row.coordinators = Coordinators::of(&presences, Subject::Migration(&topic));
         }
         let drains = DrainStatus::read_all(&admin).await?;
@@ -128,7 +129,7 @@ fn row(topic: &TopicName, record: &MigrationRecord) -> MigrationRow {
         description,
         started_at_ms: Some(record.started_at_ms),
         begun_by: Some(record.coordinator.clone()),
-        coordinators: Coordinators::default(),
+        ..MigrationRow::default()
     }
 }
 

@@ -14,6 +14,7 @@ use tokio::{
 use zms_core::{
     text::escaped,
     verify::{Position, stamp},
+    zmsctl,
 };
 use zms_sdk::{
     Delivery, GroupName, Message, Outcome, Producer, Receipt, RetryPolicy, SendError, Subscription,
@@ -77,15 +78,16 @@ impl Probes {
         let meta = admin.group_entry(group).await?;
         if meta.has_several_topics() {
             return Err(CommandError::Refused(format!(
-                "group {group} has several topics, whose messages the check would consume; add a dedicated group with \
-                 `zmsctl group add <group> --topic {topic}`"
+                "group {group} has several topics, whose messages the check would consume; add a dedicated \
+                 group with `{}`",
+                zmsctl!("group add <group> --topic {}", topic)
             )));
         }
         if meta.topic != *topic {
             let bound = meta.topic;
             return Err(CommandError::Refused(format!(
-                "group {group} reads topic {bound}, not {topic}; add a dedicated group with `zmsctl group add \
-                 <group> --topic {topic}`"
+                "group {group} reads topic {bound}, not {topic}; add a dedicated group with `{}`",
+                zmsctl!("group add <group> --topic {}", topic)
             )));
         }
         let members = admin.members(group).await?.len();

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
-use zms_core::stats::statistics;
+use zms_core::{stats::statistics, zmsctl};
 use zms_sdk::{
     ClusterName, Delivery, Outcome, Subscription, TopicName, Zms,
     admin::{Admin, AdminError},
@@ -57,8 +57,8 @@ impl StatsReader {
                 }
                 Err(AdminError::Missing { .. }) => {
                     note(&format!(
-                        "failures and latency are unavailable: the registry has no topic {topic}; \
-                         do: zmsctl topic create {topic} --cluster CLUSTER --partitions 3 --register"
+                        "failures and latency are unavailable: the registry has no topic {topic}; do: {}",
+                        zmsctl!("topic create {} --cluster CLUSTER --partitions 3 --register", topic)
                     ));
                     continue;
                 }

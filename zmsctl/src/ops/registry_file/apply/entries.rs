@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use zms_core::{
     metadata::property::is_plain_secret,
-    metadata::{input::registry_value, name::shell_quoted, path, with_unknown_fields},
+    metadata::{input::registry_value, path, with_unknown_fields},
+    zmsctl,
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -126,9 +127,9 @@ impl<'a> Comparison<'a, '_> {
                 || (before.kafka_id.is_some() && before.kafka_id != after.kafka_id)
             {
                 step.refuse(format!(
-                    "the file has another broker type or cluster id than the registry; correct the file, or use `zmsctl \
-                     cluster set {}`",
-                    shell_quoted(name)
+                    "the file has another broker type or cluster id than the registry; correct the file, or \
+                     use `{}`",
+                    zmsctl!("cluster set {}", name)
                 ));
             }
             for (topic, MigrationNodes { record, .. }) in self.snapshot.migrations.readable() {
@@ -175,8 +176,8 @@ impl<'a> Comparison<'a, '_> {
         }
         if let Some(current) = before.map(|it| &it.cluster).filter(|current| *current != cluster) {
             step.refuse(format!(
-                "is on cluster {current}, but the file says {cluster}; correct the file, or migrate it: `zmsctl topic \
-                 migrate {name} --to {cluster}`"
+                "is on cluster {current}, but the file says {cluster}; correct the file, or migrate it: `{}`",
+                zmsctl!("topic migrate {} --to {}", name, cluster)
             ));
         }
         self.migration(name, step);
@@ -322,9 +323,8 @@ fn keep_format(step: &Step<'_>, encoding: &Encoding, current: Option<Format>) ->
     let Place { kind, name, .. } = step.place;
     match current.zip(encoding.format) {
         Some((current, wanted)) if current != wanted => Err(Problem::refused(format!(
-            "has the format {current}, but the file says {wanted}; correct the file, or run `zmsctl {kind} convert {} \
-             --format {wanted}`",
-            shell_quoted(name)
+            "has the format {current}, but the file says {wanted}; correct the file, or run `{}`",
+            zmsctl!("{} convert {} --format {}", kind, name, wanted)
         ))),
         _ => Ok(()),
     }

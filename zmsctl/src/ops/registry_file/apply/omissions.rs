@@ -2,7 +2,7 @@
 //!
 //! A table describes the whole entry, but its author may not know of a setting that an operator has made since.
 
-use zms_core::metadata::name::shell_quoted;
+use zms_core::zmsctl;
 
 use super::step::{Change, Edit, Step};
 
@@ -11,10 +11,10 @@ const PARTITIONER: &str = "partitioner";
 /// Refuses a step that would remove a setting which decides where or whether messages are handled.
 pub(super) fn refuse_omissions(step: &mut Step<'_>) {
     let Some(Omission { key, effect, flag }) = find(step) else { return };
-    let (kind, name) = (step.place.kind, shell_quoted(&step.place.name));
+    let remove = zmsctl!("{} set {}", step.place.kind, step.place.name).fixed(flag);
     let reason = format!(
         "has {key}, which the file lacks, and without it {effect}; add it to the file, or remove it with \
-         `zmsctl {kind} set {name} {flag}`"
+         `{remove}`"
     );
     step.refuse(reason);
 }

@@ -8,6 +8,7 @@ use std::{
 };
 
 use futures_util::{StreamExt, future::join_all, stream};
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::Admin,
@@ -320,8 +321,9 @@ impl Clusters {
         match (other, exists) {
             (Some((other, _)), false) => {
                 return Err(Problem::refused(format!(
-                    "exists on cluster {other} but not on {cluster}, so it may have been migrated; {AFTER_RESTORE}; \
-                     otherwise correct the file, or create it with `zmsctl topic create {topic} --cluster {cluster}`"
+                    "exists on cluster {other} but not on {cluster}, so it may have been migrated; \
+                     {AFTER_RESTORE}; otherwise correct the file, or create it with `{}`",
+                    zmsctl!("topic create {} --cluster {}", topic, cluster)
                 )));
             }
             (Some((other, _)), true) => step.warnings.push(format!(
@@ -394,7 +396,8 @@ fn ensure_not_left(
         return Ok(());
     }
     Err(Problem::refused(format!(
-        "a migration has taken {topic} from cluster {cluster}; see `zmsctl migrate status {topic}`, and correct the file"
+        "a migration has taken {topic} from cluster {cluster}; see `{}`, and correct the file",
+        zmsctl!("migrate status {}", topic)
     )))
 }
 
@@ -429,8 +432,10 @@ fn compare_size(request: &NewTopic, found: &TopicInfo) -> Result<(), Problem> {
     let mut differences = differences.join("; ") + "; `apply` changes only the configs of existing topics";
     if found.partitions < request.partitions {
         let NewTopic { topic, partitions, .. } = request;
-        differences =
-            format!("{differences}; to add partitions: zmsctl topic grow {topic} --partitions {partitions}");
+        differences = format!(
+            "{differences}; to add partitions: {}",
+            zmsctl!("topic grow {} --partitions {}", topic, partitions)
+        );
     }
     Err(Problem::refused(format!("exists in Kafka with {differences}")))
 }

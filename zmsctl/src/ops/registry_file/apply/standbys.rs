@@ -1,5 +1,6 @@
 //! Checks and prepares the standbys that a file sets, as `topic set --standby` does.
 
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, Safety, TopicMeta},
@@ -43,7 +44,8 @@ impl<'a> Plan<'a> {
         let (steps, pairs) = self.steps_with_standby();
         for (step, (topic, standby)) in steps.into_iter().zip(pairs) {
             step.warnings.push(format!(
-                "the standby is not prepared; run `zmsctl topic set {topic} --standby {standby}`"
+                "the standby is not prepared; run `{}`",
+                zmsctl!("topic set {} --standby {}", topic, standby)
             ));
         }
     }

@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt, stream};
-use zms_core::migration::{DeletionLock, Owner};
+use zms_core::{
+    migration::{DeletionLock, Owner},
+    zmsctl,
+};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
@@ -86,9 +89,11 @@ impl Examiner<'_> {
                     retirement.basis = Some(basis);
                     Box::pin(self.check_former(&mut retirement)).await
                 }
-                Err(error @ AdminError::Moving { .. }) => {
-                    Err(Check::block(ROUTES, error.to_string(), format!("zmsctl migrate status {topic}")))
-                }
+                Err(error @ AdminError::Moving { .. }) => Err(Check::block(
+                    ROUTES,
+                    error.to_string(),
+                    zmsctl!("migrate status {}", topic).to_string(),
+                )),
                 Err(error) => Err(unknown(ROUTES, &error.into())),
             };
             retirement.checks.extend(checked.err());
@@ -181,19 +186,19 @@ impl Examiner<'_> {
         if topic.is_routed_to(cluster) {
             block(
                 format!("producers send to {name} on {cluster}"),
-                format!("migrate it first: zmsctl topic migrate {name} --to CLUSTER"),
+                format!("migrate it first: {}", zmsctl!("topic migrate {} --to CLUSTER", name)),
             )
         } else if topic.has_standby(cluster) {
             block(
                 format!("{cluster} is the standby of {name}"),
-                format!("zmsctl topic set {name} --no-standby"),
+                zmsctl!("topic set {} --no-standby", name).to_string(),
             )
         } else if let Some((group, _)) =
             groups.iter().find(|(_, meta)| clusters_of(&meta.cluster, meta.gate.as_ref()).contains(cluster))
         {
             block(
                 format!("group {group} reads {name} from {cluster}"),
-                format!("zmsctl doctor --topic {name}"),
+                zmsctl!("doctor --topic {}", name).to_string(),
             )
         } else {
             Ok(entry.cluster.clone())
@@ -256,7 +261,7 @@ impl Examiner<'_> {
             let brokers = Arc::clone(&self.inventory.cluster(home).await?.brokers);
             Ok::<_, Problem>((brokers.id == copy.cluster.brokers.id, brokers.topic(topic).await?))
         };
-        let remedy = format!("zmsctl doctor --topic {topic}");
+        let remedy = zmsctl!("doctor --topic {}", topic).to_string();
         match read.await {
             Ok((true, _)) => {
                 Check::block(TARGET, format!("{} and {home} are the same brokers", self.cluster), remedy)
@@ -283,8 +288,9 @@ impl Examiner<'_> {
             Err(problem) => checks.push(unknown(CONSUMED, &problem)),
         }
         for loss in &*losses {
-            let accepted = if self.overrides.auto_creation { " --accept-auto-creation" } else { "" };
-            let command = format!("zmsctl topic retire {topic} --cluster {cluster}{accepted} --accept-loss");
+            let command = zmsctl!("topic retire {} --cluster {}", topic, cluster)
+                .flag("--accept-auto-creation", self.overrides.auto_creation)
+                .fixed("--accept-loss");
             checks.push(if self.overrides.loss {
                 Check::warn(CONSUMED, format!("{loss} on {cluster} will be lost"), &loss.remedy)
             } else {
