@@ -5,7 +5,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use zms_core::{
-    metadata::{BrokerKind, path},
+    metadata::{BrokerKind, name::InstanceName, path},
     stats::statistics::Reporter,
 };
 
@@ -153,8 +153,8 @@ impl ZmsBuilder {
         self
     }
 
-    /// Sets the name of this service instance, which appears in `zmsctl clients` and in `client.id`. Default: the name of
-    /// the executable.
+    /// Sets the name of this service instance, which appears in `zmsctl clients` and in `client.id`. It has
+    /// at most 255 bytes. Default: the name of the executable.
     #[must_use]
     pub fn instance(mut self, name: impl Into<String>) -> Self {
         self.instance = Some(name.into());
@@ -342,6 +342,10 @@ impl ZmsBuilder {
             return Err(ConnectError::NoRegistry);
         }
         let instance = self.instance.or_else(program_name).unwrap_or_else(|| "zms".to_owned());
+        for (key, name) in self.addresses.iter().map(|it| ("addresses", it)).chain([("instance", &instance)])
+        {
+            InstanceName::new(name).map_err(|error| ConfigError::in_code(key, error.to_string()))?;
+        }
         let producer = self.producer.or_client_id(&instance).build()?;
         let broker_kinds = self.engines.kinds();
         producer.check_with(&self.engines)?;

@@ -1,5 +1,7 @@
 //! Request validation shared by all registry implementations.
 
+use zms_core::metadata::name::fits_a_node;
+
 use super::port::RegistryError;
 
 /// The maximum size of a node's data in bytes. `ZooKeeper` closes the connection on a request above 1 MiB.
@@ -10,7 +12,7 @@ pub(super) fn check_path(path: &str) -> Result<(), RegistryError> {
     let Some(rest) = path.strip_prefix('/') else {
         return Err(invalid(path, "does not start with '/'"));
     };
-    if path.chars().any(is_refused) {
+    if !path.chars().all(|char| char == '/' || fits_a_node(char)) {
         return Err(invalid(
             path,
             "contains characters that ZooKeeper rejects: control, private-use, or from U+FFF0 up, such as emoji",
@@ -43,10 +45,6 @@ pub(super) fn check_version(path: &str, version: i32) -> Result<(), RegistryErro
 /// Returns the parent's path, or `None` for the root and its direct children.
 pub(super) fn parent(path: &str) -> Option<&str> {
     path.rsplit_once('/').map(|(parent, _)| parent).filter(|parent| !parent.is_empty())
-}
-
-fn is_refused(c: char) -> bool {
-    c.is_control() || matches!(c, '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..)
 }
 
 fn invalid(path: &str, what: &str) -> RegistryError {

@@ -1,13 +1,21 @@
-//! Validated, cheaply cloned names of clusters, topics and consumer groups.
+//! Validated, cheaply cloned names of clusters, topics, consumer groups and clients.
 
 use std::{borrow::Borrow, fmt, sync::Arc};
 
 /// Kafka's limit on the length of a topic name, in bytes.
 pub const MAX_TOPIC_LENGTH: usize = 249;
-/// The maximum length of a cluster name, in bytes.
+/// The maximum length of the name of a cluster or an instance, in bytes.
 pub const MAX_NAME_LENGTH: usize = 255;
 /// The maximum length of a group name, in bytes. The names of all groups must fit into one `ZooKeeper` response.
 pub const MAX_GROUP_LENGTH: usize = 1_024;
+/// The maximum length of a client id, in bytes. It leaves room for what the SDK appends to an instance's name.
+pub const MAX_CLIENT_ID_LENGTH: usize = 1_024;
+
+/// Returns whether `ZooKeeper` accepts a character in the name of a node. It refuses surrogates, and with them
+/// every character beyond U+FFFF.
+pub fn fits_a_node(char: char) -> bool {
+    !(char.is_control() || matches!(char, '/' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..))
+}
 
 /// An error from parsing a name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -16,13 +24,13 @@ pub enum NameError {
     /// The name is empty.
     #[error("{what} name is empty")]
     Empty {
-        /// `cluster`, `topic` or `group`.
+        /// The kind of name, such as `topic`.
         what: &'static str,
     },
     /// The name is longer than the limit.
     #[error("{what} name has {length} bytes, more than the {limit} allowed")]
     TooLong {
-        /// `cluster`, `topic` or `group`.
+        /// The kind of name, such as `topic`.
         what: &'static str,
         /// The actual length in bytes.
         length: usize,
@@ -32,7 +40,7 @@ pub enum NameError {
     /// The name holds a character that Kafka or `ZooKeeper` does not accept, or is `.` or `..`.
     #[error("{what} name {name:?} has characters that are not allowed; {allowed}")]
     Invalid {
-        /// `cluster`, `topic` or `group`.
+        /// The kind of name, such as `topic`.
         what: &'static str,
         /// The rejected name.
         name: String,
@@ -124,8 +132,8 @@ name!(
     ClusterName,
     "cluster",
     MAX_NAME_LENGTH,
-    |c| c != '/' && !c.is_control() && !c.is_whitespace(),
-    "no '/', white space or control characters"
+    |c| fits_a_node(c) && !c.is_whitespace(),
+    "no '/', white space, control characters or emoji"
 );
 name!(
     /// A topic's name, the same in the registry and on every cluster.
@@ -140,8 +148,24 @@ name!(
     GroupName,
     "group",
     MAX_GROUP_LENGTH,
-    |c| c != '/' && !c.is_control(),
-    "no '/', no control characters and no leading space"
+    fits_a_node,
+    "no '/', no control characters, no emoji and no leading space"
+);
+name!(
+    /// The name or the id of one instance of a service.
+    InstanceName,
+    "instance",
+    MAX_NAME_LENGTH,
+    |c| !c.is_control(),
+    "no control characters and no leading space"
+);
+name!(
+    /// The name by which brokers know a client.
+    ClientId,
+    "client",
+    MAX_CLIENT_ID_LENGTH,
+    |c| !c.is_control(),
+    "no control characters and no leading space"
 );
 
 impl GroupName {
@@ -181,5 +205,6 @@ mod tests {
         assert!(matches!(GroupName::new("a/b"), Err(NameError::Invalid { .. })));
         assert!(matches!(ClusterName::new("a\0"), Err(NameError::Invalid { .. })));
         assert!(GroupName::new("计费").is_ok());
+        assert!(GroupName::new("shipping 🚚").is_err() && ClusterName::new("\u{e000}").is_err());
     }
 }

@@ -9,7 +9,10 @@ use jiff::{Timestamp, tz::Offset};
 
 use crate::{
     consumer::assignor::Peer,
-    metadata::json_tree::{Map, Value, parse_object},
+    metadata::{
+        json_tree::{Map, Value, parse_object},
+        name::fits_a_node,
+    },
     migration::{Ack, AckedRanges, PROTO},
 };
 
@@ -93,10 +96,7 @@ impl fmt::Display for RegistrationName {
 }
 
 fn clean(part: &str) -> String {
-    // `ZooKeeper` refuses surrogates, and with them every character beyond U+FFFF.
-    let is_bad = |c: char| {
-        matches!(c, '/' | '|' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..) || c.is_control() || c.is_whitespace()
-    };
+    let is_bad = |c: char| !fits_a_node(c) || c == '|' || c.is_whitespace();
     part.chars().map(|c| if is_bad(c) { '_' } else { c }).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use std::{env, net::IpAddr, path::Path, sync::Arc, time::Duration};
 
-use zms_core::metadata::input;
+use zms_core::metadata::{input, name::InstanceName};
 
 use super::builder::{STATISTICS_INTERVAL, ZmsBuilder};
 use crate::{
@@ -20,7 +20,13 @@ const KEYS: &[Key<ZmsBuilder>] = &[
     Key::text("kafka", "host:port, or several separated by commas", |builder: ZmsBuilder, servers| {
         is_broker_list(servers).then(|| builder.kafka(servers.trim()))
     }),
-    Key::text("instance", "a name", |builder, name| (!name.is_empty()).then(|| builder.instance(name))),
+    Key::text(
+        "instance",
+        "a name of at most 255 bytes, without control characters",
+        |builder: ZmsBuilder, name| {
+            InstanceName::new(name.trim_start()).ok().map(|name| builder.instance(name.as_str()))
+        },
+    ),
     Key::text("addresses", "IP addresses", |builder: ZmsBuilder, list| {
         let parts = list.split([',', ' ']).filter(|part| !part.is_empty());
         let addresses: Vec<IpAddr> = parts.map(str::parse).collect::<Result<_, _>>().ok()?;

@@ -19,6 +19,7 @@ use std::{
 use tokio::{runtime::Handle, sync::watch};
 use zms_core::{
     consumer::{backpressure::Load, rate::Rate},
+    metadata::name::{ClientId, InstanceName},
     routing::{cutover::DrainTimeouts, route::GroupRoute},
     text::plural,
 };
@@ -201,6 +202,9 @@ impl Options {
         if self.buffer.messages == 0 || self.buffer.bytes == 0 {
             return Err("max_buffered_messages and max_buffered_bytes must be at least 1".to_owned());
         }
+        ClientId::new(&self.client_id).map_err(|error| format!("client_id: {error}"))?;
+        let instance = self.mode.instance.as_ref().map(InstanceName::new);
+        instance.transpose().map_err(|error| format!("instance_id: {error}"))?;
         if self.ahead == 0 {
             return Err("max_ahead must be at least 1".to_owned());
         }

@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use zms_core::{
-    metadata::name::TopicName,
+    metadata::name::{ClientId, TopicName},
     producer::pool::{Percent, Shares},
+    text::excerpt,
 };
 
 use super::{
@@ -290,6 +291,9 @@ impl ProducerOptions {
         }
         if let Some(connections) = self.connections.filter(|it| !(1..=32).contains(it)) {
             return Err(invalid("connections", &connections.to_string(), "1 to 32"));
+        }
+        if let Some(id) = self.client_id.as_ref().filter(|id| ClientId::new(id).is_err()) {
+            return Err(invalid("client_id", &excerpt(id), "1 to 1024 bytes without control characters"));
         }
         let shares = self.shares()?;
         let effective = self.check_buffer(self.buffer)?;

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use zms_core::metadata::name::MAX_NAME_LENGTH;
 use zookeeper_client::Connector;
 
 use super::tls::ZooKeeperTls;
@@ -30,6 +31,9 @@ impl Credentials {
 
     /// Returns a configuration error that can be detected without connecting, if there is one.
     pub(super) fn fault(&self) -> Option<String> {
+        if self.digest.iter().chain(&self.sasl).any(|login| login.user.len() > MAX_NAME_LENGTH) {
+            return Some(format!("the user name has more than {MAX_NAME_LENGTH} bytes"));
+        }
         let wanted = [(self.tls.is_some(), TLS), (self.sasl.is_some(), SASL)];
         let missing = wanted.into_iter().find(|(is_wanted, feature)| *is_wanted && !feature.is_built);
         match (missing, &self.tls) {

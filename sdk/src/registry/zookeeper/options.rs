@@ -18,6 +18,8 @@ use crate::{
 
 /// `ZooKeeper` takes the session timeout as milliseconds in 31 bits.
 const MAX_SESSION_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
+/// Every path of a request starts with the chroot, and a server drops the connection at a request above 1 MiB.
+const MAX_CHROOT_BYTES: usize = 1024;
 
 /// Connection options for a [`ZooKeeper`](super::ZooKeeper) client. They are validated when the client starts and
 /// cannot change afterwards.
@@ -192,6 +194,9 @@ fn normalize(connect: &str) -> Result<String, RegistryError> {
         return Err(invalid(format!(
             "connect string {connect:?}: write the chroot once, at the end, as in zk1:2181,zk2:2181/prod"
         )));
+    }
+    if chroot.len() > MAX_CHROOT_BYTES {
+        return Err(invalid(format!("the chroot has more than {MAX_CHROOT_BYTES} bytes")));
     }
     if !chroot.is_empty() {
         check_path(chroot)?;
