@@ -2,6 +2,11 @@
 
 use toml::de::{DeTable, DeValue};
 
+/// The most settings in a file. Each section is looked up among all of them.
+const MAX_SETTINGS: usize = 10_000;
+/// Each setting keeps a copy of its sections' names. This fits the longest group with any property.
+const MAX_PATH_BYTES: usize = 2048;
+
 /// One setting of a file.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct FileSetting {
@@ -23,7 +28,7 @@ pub(super) fn entries(text: &str) -> Result<Vec<FileSetting>, (usize, String)> {
         (line, format!("{}{hint}", error.message()))
     })?;
     let mut entries = Vec::new();
-    flatten(table.get_ref(), &mut Vec::new(), &line, &mut entries);
+    flatten(table.get_ref(), &mut Vec::new(), &line, &mut entries)?;
     entries.sort_by_key(|entry| entry.line);
     Ok(entries)
 }
@@ -45,18 +50,23 @@ fn flatten(
     path: &mut Vec<String>,
     line: &impl Fn(usize) -> usize,
     entries: &mut Vec<FileSetting>,
-) {
+) -> Result<(), (usize, String)> {
     for (key, value) in table {
+        let at = line(key.span().start);
         path.push(key.get_ref().to_string());
+        if path.iter().map(String::len).sum::<usize>() > MAX_PATH_BYTES {
+            return Err((at, format!("the name has more than {MAX_PATH_BYTES} bytes, with its sections")));
+        }
         match value.get_ref() {
-            DeValue::Table(inner) => flatten(inner, path, line, entries),
-            value => {
-                let line = line(key.span().start);
-                entries.push(FileSetting { path: path.clone(), value: as_text(value), line });
+            DeValue::Table(inner) => flatten(inner, path, line, entries)?,
+            _ if entries.len() == MAX_SETTINGS => {
+                return Err((at, format!("the file has more than {MAX_SETTINGS} settings")));
             }
+            value => entries.push(FileSetting { path: path.clone(), value: as_text(value), line: at }),
         }
         path.pop();
     }
+    Ok(())
 }
 
 fn as_text(value: &DeValue<'_>) -> String {
@@ -85,6 +95,19 @@ mod tests {
         let shown = |entry: &FileSetting| format!("{}:{}={}", entry.line, entry.path.join("/"), entry.value);
         let entries: Vec<String> = entries(text).unwrap().iter().map(shown).collect();
         assert_eq!(entries, ["1:a=5", "3:s/b=x,y", "5:s/p/linger.ms=true"]);
+    }
+
+    #[test]
+    fn too_many_settings_and_a_long_name_are_refused() {
+        let many: Vec<_> = (0..=MAX_SETTINGS).map(|number| format!("a{number} = 1")).collect();
+        assert!(entries(&many[1..].join("\n")).is_ok());
+        assert!(entries(&many.join("\n")).unwrap_err().1.contains("10000 settings"));
+        assert!(
+            entries(&format!("[{}]\na = 1", "x".repeat(MAX_PATH_BYTES)))
+                .unwrap_err()
+                .1
+                .contains("2048 bytes")
+        );
     }
 
     #[test]

@@ -12,6 +12,8 @@ use super::{
 };
 
 const MAX_FILE_BYTES: u64 = 1 << 20;
+/// The most unknown settings that an error lists. Each is compared with all known names.
+const MAX_UNKNOWN: usize = 100;
 /// The line number of a setting that comes from code.
 const IN_CODE: usize = 0;
 /// The short name of `zookeeper` in variables, and the sections that a user may expect to have variables.
@@ -190,7 +192,8 @@ impl<'a> ConfigSource<'a> {
 
     /// Returns all errors, including one for each key that no component consumed.
     pub(crate) fn finish(mut self) -> Result<(), ConfigError> {
-        let unknown: Vec<ConfigFault> = self.entries.iter().map(|entry| self.unknown(entry)).collect();
+        let unknown: Vec<ConfigFault> =
+            self.entries.iter().take(MAX_UNKNOWN).map(|entry| self.unknown(entry)).collect();
         self.faults.extend(unknown);
         self.faults.iter_mut().for_each(ConfigFault::make_printable);
         if self.faults.is_empty() { Ok(()) } else { Err(ConfigError { faults: self.faults }) }
@@ -224,7 +227,9 @@ impl<'a> ConfigSource<'a> {
 
     fn unknown(&self, entry: &FileSetting) -> ConfigFault {
         let key = entry.path.join(".");
-        let names = self.known.iter().map(|(section, name)| dotted(&[section.as_str()], name));
+        let is_of_other_group = |section: &str| section.starts_with("group.") && !key.starts_with(section);
+        let candidates = self.known.iter().filter(|(section, _)| !is_of_other_group(section));
+        let names = candidates.map(|(section, name)| dotted(&[section.as_str()], name));
         let names: Vec<String> = names.collect();
         let (name, section) = entry
             .path

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use zms_core::metadata::{
     input::{count, flag, keyword},
-    name::TopicName,
+    name::{GroupName, TopicName},
 };
 
 use super::{Options, ordering::Ordering};
@@ -19,6 +19,8 @@ const HOUR: Duration = Duration::from_secs(3600);
 const DAY: Duration = Duration::from_hours(24);
 const YEAR: Duration = Duration::from_hours(365 * 24);
 const BILLION: u64 = 1_000_000_000;
+/// Each group has a copy of the section `consumer`, which can take a few megabytes.
+const MAX_GROUPS: usize = 256;
 
 /// The configured defaults for all subscriptions, and the overrides for individual groups.
 #[derive(Debug, Clone, Default)]
@@ -33,7 +35,14 @@ impl Configured {
         let mut configured = Self::default();
         source.fill(&["consumer"], KEYS, &mut configured.all);
         finish(source, &["consumer"], &mut configured.all, engine);
-        for group in source.sections("group") {
+        let groups = source.sections("group");
+        if groups.len() > MAX_GROUPS {
+            source.reject_section(&["group"], format!("the file has more than {MAX_GROUPS} groups"));
+        }
+        for group in groups.into_iter().take(MAX_GROUPS) {
+            if let Err(error) = GroupName::new(&group) {
+                source.reject_section(&["group", &group], error.to_string());
+            }
             let mut options = configured.all.clone();
             let section = ["group", group.as_str()];
             source.fill_from_file(&section, KEYS, &mut options);

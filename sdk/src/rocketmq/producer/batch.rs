@@ -225,6 +225,8 @@ impl Encoder {
             message.headers.map(|(name, value)| (String::from_utf8_lossy(name), value.map(Cow::from)));
         let (key, timestamp_ms) = (message.key.map(Cow::from), message.timestamp_ms);
         self.properties.clear();
+        // Encoding takes quadratic time. This many headers exceed the limit already, which is checked below.
+        let headers = headers.take(properties::MAX_LENGTH / 2);
         Attributes { key, headers: headers.collect(), timestamp_ms, no_payload }.encode(&mut self.properties);
         if let Some(level) = message.delay.level() {
             properties::append(&mut self.properties, properties::DELAY, &level.to_string());

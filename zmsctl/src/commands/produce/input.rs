@@ -10,6 +10,8 @@ use crate::{error::CommandError, output::print::note, text::plural};
 
 /// The number of lines to read ahead.
 const READ_AHEAD: usize = 64;
+/// A longer line waits until all earlier ones are taken, so that the lines that are read ahead fit into memory.
+const LONG_LINE_BYTES: usize = 1 << 20;
 /// Far above any broker's message size limit, so that the SDK reports an oversized message first.
 const MAX_LINE_BYTES: usize = 64 << 20;
 
@@ -68,11 +70,15 @@ impl Input {
 /// Reads stdin on a detached thread, because a read from a terminal cannot be interrupted.
 fn stdin_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (lines, received) = mpsc::channel(READ_AHEAD);
+    let runtime = tokio::runtime::Handle::current();
     let reader = std::thread::spawn(move || {
         let mut reader = BufReader::new(io::stdin());
         loop {
             let line = read_line(&mut reader);
             let is_last = !matches!(line, Ok(Some(_)));
+            if matches!(&line, Ok(Some(line)) if line.len() > LONG_LINE_BYTES) {
+                drop(runtime.block_on(lines.reserve_many(READ_AHEAD)));
+            }
             if line.transpose().is_some_and(|line| lines.blocking_send(line).is_err()) || is_last {
                 return;
             }

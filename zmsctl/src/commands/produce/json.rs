@@ -6,6 +6,8 @@ use zms_sdk::Message;
 
 /// The fields that describe where a message was read. They are accepted, but not sent.
 const IGNORED: [&str; 4] = ["cluster", "topic", "offset", "deadLetter"];
+/// A parsed value takes up to some hundred bytes. This is enough for a message with the most headers.
+const MAX_VALUES: usize = 500_000;
 
 #[derive(Debug, Clone, Copy, Default, Args)]
 pub(super) struct JsonArgs {
@@ -20,6 +22,9 @@ pub(super) struct JsonArgs {
 impl JsonArgs {
     /// Adds the content of a line to `message`. Unknown fields are refused, because a misspelt one would lose data.
     pub(super) fn parse(self, line: &[u8], mut message: Message) -> Result<Message, String> {
+        if count_values(line) > MAX_VALUES {
+            return Err(format!("more than {MAX_VALUES} JSON values"));
+        }
         let mut object = match serde_json::from_slice(line) {
             Ok(Value::Object(object)) => object,
             Ok(_) => return Err("expected a JSON object".to_owned()),
@@ -59,6 +64,20 @@ impl JsonArgs {
         object.retain(|name, _| !IGNORED.contains(&name.as_str()));
         refuse_rest(&object).map(|()| message)
     }
+}
+
+/// Counts the commas and the opening brackets outside of strings.
+fn count_values(line: &[u8]) -> usize {
+    let (mut bytes, mut is_in_string, mut count) = (line.iter(), false, 0);
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            b',' | b'[' | b'{' if !is_in_string => count += 1,
+            _ => {}
+        }
+    }
+    count
 }
 
 fn add_header(message: Message, header: Value) -> Result<Message, String> {
@@ -128,6 +147,14 @@ mod tests {
         let keep = JsonArgs { keep_partition: true, keep_timestamp: true };
         assert_eq!(parse(keep, line), Ok(message.partition(3).timestamp_ms(7)));
         assert!(parse(keep, r#"{"payload":""}"#).unwrap_err().contains("needs a partition"));
+    }
+
+    #[test]
+    fn the_limit_on_values_does_not_count_a_payload() {
+        let many = r#"\",["#.repeat(MAX_VALUES);
+        assert!(parse(JsonArgs::default(), &format!(r#"{{"payload":"{many}"}}"#)).is_ok());
+        let error = parse(JsonArgs::default(), &format!("[{}0]", "0,".repeat(MAX_VALUES))).unwrap_err();
+        assert_eq!(error, "more than 500000 JSON values");
     }
 
     #[test]
