@@ -158,9 +158,29 @@ fn apply_refuses_endless_input_and_counts_the_entries_of_a_large_file() {
     let operator = Operator::with_clusters();
     assert_contains(
         &operator.paste("zmsctl apply - --plan < /dev/zero").expect(21).stderr,
-        "limit of 256 MiB",
+        "limit of 128 MiB",
     );
     let topics: Vec<_> = (0..300).map(|number| format!("[topics.t{number}]\ncluster = \"a\"\n")).collect();
     let applied = operator.feed(&["apply", "-", "--no-broker-checks"], &topics.concat()).expect(0);
     assert_contains(&applied.stderr, "processed 250 of 300 entries");
+}
+
+#[test]
+fn apply_refuses_the_costliest_files_within_a_gibibyte() {
+    let numbered = |count, line: fn(usize) -> String| (0..count).map(line).collect::<String>();
+    let (operator, file) = (Operator::new(), tempfile::NamedTempFile::new().unwrap());
+    for (text, fault) in [
+        (format!("schema = 1\n{}", "a,b,1,2\n".repeat(5_000_000)), ":2: "),
+        (numbered(100_000, |it| format!("k{it}{}=1\n", ".a".repeat(70))), "too much text"),
+        (
+            format!("[topics.t.{}]\n{}", "k".repeat(50_000), numbered(50_000, |it| format!("a{it}=1\n"))),
+            "too long",
+        ),
+        (numbered(150_000, |it| format!("[topics.t{it}]\ncluster='a'\n")), "more than 100000 entries"),
+        (format!("x = '{}'", "x".repeat(120 << 20)), "too much text"),
+    ] {
+        std::fs::write(&file, text).unwrap();
+        let script = format!("ulimit -d 1048576; zmsctl apply '{}' --plan", file.path().display());
+        assert_contains(&operator.paste(&script).expect(21).stdout, fault);
+    }
 }

@@ -23,19 +23,17 @@ use crate::{
         inventory::Inventory,
         registry_file::{
             apply::{plan::Plan, pools},
-            file::RegistryFile,
+            file::{MAX_FILE_BYTES, RegistryFile},
         },
     },
     output::view::View,
 };
 
-/// Enough for several hundred thousand entries with their migration records.
-const MAX_FILE_BYTES: u64 = 256 << 20;
-
 pub(crate) const HELP: &str = "\
 Entries that are not in the file are left alone. An invalid file changes nothing (exit code 21). A difference that this
 command does not make, such as another cluster or partition count for an existing topic, is reported with exit code 5,
-and the other entries are applied. A config that differs is changed, as by `topic alter`. The file may have up to 256 MiB.
+and the other entries are applied. A config that differs is changed, as by `topic alter`. The file may have up to 128 MiB
+and 100,000 entries.
 
 With `pool = \"main\"` in place of `cluster`, a new topic goes to the cluster with the lowest load, and an existing one may
 be on any cluster of the pool. `standby = true` chooses the standby from the pool.

@@ -34,8 +34,8 @@ impl Plan<'_> {
             let GroupChange { name, before, after } = group.change();
             let is_registered = |role: Role| {
                 role.topic_of(after).is_none_or(|topic| {
-                    let has_reader = self.snapshot.groups.contains(topic)
-                        || self.file.groups.keys().any(|name| name.as_str() == topic.as_str());
+                    let has_reader =
+                        self.snapshot.groups.contains(topic) || self.file.groups.contains_key(topic.as_str());
                     (self.snapshot.topics.contains(topic) || self.file.topics.contains_key(topic))
                         && (role != Role::Retries || has_reader)
                 })
@@ -159,7 +159,7 @@ impl FileGroup {
             if let Some(before) = before {
                 return role.topic_of(before) != Some(topic);
             }
-            let has_reader = file.groups.keys().any(|name| name.as_str() == topic.as_str());
+            let has_reader = file.groups.contains_key(topic.as_str());
             file.topics.get(topic).is_none_or(|(_, table)| table.request.is_some())
                 || (role == Role::Retries && !has_reader)
         })

@@ -1,11 +1,16 @@
 //! Parses the file. Checks that need the registry are part of the plan.
 
-use std::{collections::BTreeMap, fmt::Display, str::FromStr};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt::Display,
+    str::FromStr,
+};
 
 use toml::de::{DeTable, DeValue};
 use zms_core::{
-    metadata::{MAX_SIZE, PoolSettings, path, property::is_plain_secret, unknown_fields},
+    metadata::{MAX_SIZE, PoolSettings, name::fits_a_node, path, property::is_plain_secret, unknown_fields},
     migration::CutoverOffsets,
+    text::excerpt,
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
@@ -14,83 +19,88 @@ use zms_sdk::{
 };
 
 use super::{
-    ClusterTable, Encoding, GroupTable, Placement, RegistryFile, SCHEMA, TopicTable,
+    ClusterTable, Encoding, GroupTable, MAX_FILE_BYTES, Placement, RegistryFile, SCHEMA, TopicTable,
     fields::{EXTRA, OMITTED_SECRETS},
-    table::{Fault, Lines, Place, Table, integer},
+    parts::{self, Part},
+    table::{Fault, Lines, MAX_FAULTS, Place, Table, integer},
 };
 use crate::{
     ops::{brokers::configs, failure_topics::links::Role, registry::migration_nodes::MigrationNodes},
     time,
 };
 
+/// A plan needs some kilobytes for each entry.
+const MAX_ENTRIES: usize = 100_000;
+
 impl RegistryFile {
-    /// Returns every fault that it finds, but only the first syntax error.
+    /// Returns the faults that it finds, but only the first syntax error.
     pub(crate) fn parse(data: &[u8]) -> Result<Self, Vec<Fault>> {
+        let refuse = |line, message: &str| vec![Fault { line, message: message.to_owned() }];
+        if data.len() as u64 > MAX_FILE_BYTES {
+            return Err(refuse(1, "the file is too large; split it, and apply its parts in order"));
+        }
         let text = str::from_utf8(data).map_err(|error| {
-            let line = Lines::of(data).at(error.valid_up_to());
-            vec![Fault { line, message: "not UTF-8; save the file in that encoding".to_owned() }]
+            let line = data[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
+            refuse(line, "not UTF-8; save the file in that encoding")
         })?;
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-        let mut parser = Parser { lines: Lines::of(text.as_bytes()), faults: Vec::new() };
-        // The parser needs memory for every token and every error, also of a large file that is not TOML at
-        // all.
-        if let Some(Err(error)) = first_statement(&text).map(DeTable::parse) {
-            parser.fault(error.span().map_or(0, |span| span.start), error.message());
-            return Err(parser.faults);
-        }
-        match DeTable::parse(&text) {
-            Ok(root) => {
-                let file = parser.file(root.get_ref());
-                if parser.faults.is_empty() {
-                    return Ok(file);
-                }
+        let mut parser = Parser { lines: Lines::of("", 1), faults: Vec::new(), entries: 0 };
+        let mut file = Self::default();
+        let (mut first_line, mut is_empty) = (1, true);
+        for Part { text, excess } in parts::split(text.trim_start_matches('\u{feff}')) {
+            let text = text.replace("\r\n", "\n");
+            parser.lines = Lines::of(&text, first_line);
+            first_line = parser.lines.at(text.len());
+            let root = DeTable::parse(&text).map_err(|error| {
+                refuse(parser.lines.at(error.span().map_or(0, |it| it.start)), error.message())
+            })?;
+            if let Some(excess) = excess {
+                return Err(refuse(first_line, excess));
             }
-            Err(error) => parser.fault(error.span().map_or(0, |span| span.start), error.message()),
+            is_empty &= root.get_ref().is_empty();
+            parser.part(root.get_ref(), &mut file);
+            if parser.entries > MAX_ENTRIES {
+                let message =
+                    format!("more than {MAX_ENTRIES} entries; split the file, and apply its parts in order");
+                return Err(refuse(first_line, &message));
+            }
         }
-        Err(parser.faults)
+        if is_empty {
+            return Err(refuse(1, "the file is empty"));
+        }
+        if parser.faults.is_empty() { Ok(file) } else { Err(parser.faults) }
     }
 }
 
-/// Returns the text up to the end of its first line with content, unless a value may continue on the next.
-fn first_statement(text: &str) -> Option<&str> {
-    let mut end = 0;
-    let line = text.split_inclusive('\n').find(|line| {
-        end += line.len();
-        !line.trim().is_empty() && !line.trim_start().starts_with('#')
-    })?;
-    let may_continue = |(at, _): (usize, &str)| {
-        ["[", "{", r#"""""#, "'''"].iter().any(|opening| line[at + 1..].trim_start().starts_with(opening))
-    };
-    (!line.match_indices('=').any(may_continue)).then(|| &text[..end])
-}
-
 struct Parser {
+    /// Those of the current part.
     lines: Lines,
     faults: Vec<Fault>,
+    entries: usize,
 }
 
 impl Parser {
     fn fault(&mut self, offset: usize, message: impl Display) {
-        self.faults.push(Fault { line: self.lines.at(offset), message: message.to_string() });
+        if self.faults.len() < MAX_FAULTS {
+            self.faults.push(Fault { line: self.lines.at(offset), message: excerpt(&message) });
+        }
     }
 
-    fn file(&mut self, root: &DeTable<'_>) -> RegistryFile {
-        let mut file = RegistryFile::default();
-        if root.is_empty() {
-            self.fault(0, "the file is empty");
-        }
+    fn part(&mut self, root: &DeTable<'_>, file: &mut RegistryFile) {
         for (key, value) in root {
             let (at, value) = (key.span().start, value.get_ref());
             match &**key.get_ref() {
                 "schema" if integer(value) == Some(SCHEMA.into()) => {}
                 "schema" => self.fault(at, format!("this version of zmsctl reads schema {SCHEMA}")),
-                "clusters" => file.clusters = self.section("cluster", at, value, |_, table| cluster(table)),
-                "topics" => file.topics = self.section("topic", at, value, topic),
-                "groups" => file.groups = self.section("group", at, value, group),
-                "migrations" => file.migrations = self.section("migration", at, value, migration),
+                "clusters" => {
+                    self.section("cluster", at, value, &mut file.clusters, |_, table| cluster(table));
+                }
+                "topics" => self.section("topic", at, value, &mut file.topics, topic),
+                "groups" => self.section("group", at, value, &mut file.groups, group),
+                "migrations" => self.section("migration", at, value, &mut file.migrations, migration),
                 "unreadable" => {
-                    file.unreadable =
-                        self.section("znode", at, value, |path: &String, table| unreadable(path, table));
+                    self.section("znode", at, value, &mut file.unreadable, |path, table| {
+                        unreadable(path, table)
+                    });
                 }
                 other => self.fault(
                     at,
@@ -98,7 +108,6 @@ impl Parser {
                 ),
             }
         }
-        file
     }
 
     /// `read` returns `None` only after it has recorded a fault.
@@ -107,19 +116,24 @@ impl Parser {
         kind: &'static str,
         at: usize,
         section: &DeValue<'_>,
+        entries: &mut BTreeMap<N, (Place, T)>,
         read: impl Fn(&N, &mut Table<'_>) -> Option<T>,
-    ) -> BTreeMap<N, (Place, T)> {
-        let (mut entries, expected) =
-            (BTreeMap::new(), format!("expected one table for each {kind}, such as [{kind}s.NAME]"));
-        let Some(section) = section.as_table() else {
-            self.fault(at, expected);
-            return entries;
-        };
+    ) {
+        let expected = format!("expected one table for each {kind}, such as [{kind}s.NAME]");
+        let Some(section) = section.as_table() else { return self.fault(at, expected) };
+        self.entries += section.len();
         for (key, value) in section {
             let at = key.span().start;
             match (key.get_ref().parse(), value.get_ref().as_table()) {
+                _ if self.faults.len() >= MAX_FAULTS => return,
                 (Err(error), _) => self.fault(at, error),
                 (_, None) => self.fault(at, &expected),
+                (Ok(name), _) if entries.contains_key(&name) => {
+                    self.fault(
+                        at,
+                        format!("duplicate {kind}; in a file this large, its tables must be adjacent"),
+                    );
+                }
                 (Ok(name), Some(table)) => {
                     let mut table = Table::new(kind, key.get_ref(), self.lines.at(at), table, &self.lines);
                     let entry = read(&name, &mut table);
@@ -128,7 +142,6 @@ impl Parser {
                 }
             }
         }
-        entries
     }
 }
 
@@ -218,14 +231,13 @@ fn group(name: &GroupName, table: &mut Table<'_>) -> Option<GroupTable> {
     table.require("topics");
     let listed = table.list("topics", TopicName::from_str);
     let topics = listed.clone().unwrap_or_default();
-    if listed.is_some_and(|it| it.is_empty())
-        || (1..topics.len()).any(|at| topics[..at].contains(&topics[at]))
-    {
+    let different: BTreeSet<_> = topics.iter().cloned().collect();
+    if listed.is_some_and(|it| it.is_empty()) || different.len() < topics.len() {
         table.fault("topics", "expected one or more different topics");
     }
     let mut topic_clusters = BTreeMap::new();
     for (name, cluster) in table.settings("topic_clusters") {
-        match topics.iter().find(|topic| topic.as_str() == name).zip(cluster.parse().ok()) {
+        match different.get(name.as_str()).zip(cluster.parse().ok()) {
             Some((topic, cluster)) => drop(topic_clusters.insert(topic.clone(), cluster)),
             None => table.fault(
                 &format!("topic_clusters.{name}"),
@@ -305,7 +317,12 @@ fn migration(topic: &TopicName, table: &mut Table<'_>) -> Option<MigrationNodes>
     let (record, children) = (table.text("record"), table.settings("nodes"));
     for (name, data) in &children {
         let key = format!("nodes.{name}");
-        if GroupName::new(name.strip_prefix("g-").unwrap_or(name)).is_err() || data.len() > MAX_SIZE {
+        // The name of a plain group is encoded, and can then exceed the limit of a group's name.
+        let is_valid = match name.strip_prefix("g-") {
+            Some(group) => GroupName::new(group).is_ok(),
+            None => name.chars().all(fits_a_node) && !name.starts_with('.'),
+        };
+        if !is_valid || data.len() > MAX_SIZE {
             table.fault(&key, "not a valid znode");
         } else if name == "offsets"
             && let Err(error) = CutoverOffsets::parse(&path::migration_offsets(topic), data.as_bytes())
@@ -327,16 +344,4 @@ fn unreadable(path: &str, table: &mut Table<'_>) -> Option<()> {
         table.fault("problem", "expected a table that is named after the path of an entry");
     }
     table.is_valid().then_some(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_complete_first_statement_is_parsed_by_itself() {
-        assert_eq!(first_statement("# a\n\n[12:00] INFO up\nmore\n"), Some("# a\n\n[12:00] INFO up\n"));
-        assert_eq!(first_statement("schema = 1\n[topics.a]\n"), Some("schema = 1\n"));
-        assert_eq!(first_statement("groups.g.topics = [\n'a']\n"), None);
-    }
 }

@@ -3,11 +3,16 @@
 use std::{collections::BTreeMap, fmt::Display};
 
 use toml::de::{DeTable, DeValue};
-use zms_core::metadata::property::nearest;
+use zms_core::{metadata::property::nearest, text::excerpt};
 use zms_sdk::TopicName;
 
 use super::Settings;
 use crate::ops::failure_topics::links::LinkChoice;
+
+/// Further faults are not recorded, because their messages could take far more memory than the file.
+pub(super) const MAX_FAULTS: usize = 1000;
+/// The limit of the dotted names before a key, of which each key gets a copy.
+const MAX_PREFIX_BYTES: usize = 128;
 
 /// An error in the file.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,20 +44,27 @@ impl Place {
             Some((reason.find(name).unwrap_or(usize::MAX), std::cmp::Reverse(name.len()), *line))
         });
         let line = self.keys.get(key).copied().or_else(|| settings.min().map(|(.., line)| line));
-        Fault { line: line.unwrap_or(self.line), message: format!("{} {}: {reason}", self.kind, self.name) }
+        Fault {
+            line: line.unwrap_or(self.line),
+            message: format!("{} {}: {reason}", self.kind, excerpt(&self.name)),
+        }
     }
 }
 
-/// Converts byte offsets to line numbers.
-pub(crate) struct Lines(Vec<usize>);
+/// Converts the byte offsets in a part of the file to line numbers.
+pub(crate) struct Lines {
+    first: usize,
+    ends: Vec<usize>,
+}
 
 impl Lines {
-    pub(crate) fn of(text: &[u8]) -> Self {
-        Self(text.iter().enumerate().filter(|(_, byte)| **byte == b'\n').map(|(at, _)| at).collect())
+    /// `first` is the number of the part's first line.
+    pub(crate) fn of(text: &str, first: usize) -> Self {
+        Self { first, ends: text.match_indices('\n').map(|(at, _)| at).collect() }
     }
 
     pub(crate) fn at(&self, offset: usize) -> usize {
-        self.0.partition_point(|newline| *newline < offset) + 1
+        self.ends.partition_point(|newline| *newline < offset) + self.first
     }
 }
 
@@ -82,6 +94,9 @@ impl<'a> Table<'a> {
         for (key, value) in table {
             let (line, key) = (lines.at(key.span().start), format!("{prefix}{}", key.get_ref()));
             match value.get_ref() {
+                DeValue::Table(_) if key.len() > MAX_PREFIX_BYTES => {
+                    self.fault(&key, "the dotted name is too long; put a name that contains dots in quotes");
+                }
                 DeValue::Table(inner) if !inner.is_empty() => self.collect(&format!("{key}."), inner, lines),
                 value => {
                     let last = self.place.keys.entry(key.clone()).or_default();
@@ -95,7 +110,9 @@ impl<'a> Table<'a> {
     }
 
     pub(crate) fn fault(&mut self, key: &str, reason: impl Display) {
-        self.faults.push(self.place.fault(key, format!("{key}: {reason}")));
+        if self.faults.len() < MAX_FAULTS {
+            self.faults.push(self.place.fault(key, format!("{}: {reason}", excerpt(key))));
+        }
     }
 
     /// Whether the table has a key, read or not.
@@ -201,7 +218,7 @@ impl<'a> Table<'a> {
 
     /// Reports the keys that were not read.
     pub(crate) fn finish(mut self, faults: &mut Vec<Fault>) -> Place {
-        for key in std::mem::take(&mut self.values).into_keys() {
+        for key in std::mem::take(&mut self.values).into_keys().take(MAX_FAULTS) {
             let known = || self.known.iter().copied();
             let first = key.split('.').next().unwrap_or_default();
             let hint = match nearest(known(), &key).or_else(|| nearest(known(), first)) {
