@@ -255,6 +255,10 @@ impl Driver {
                     None => self.wait(&state, &blockers).await,
                 },
                 Step::Done(ending) => {
+                    // The write that ended the pauses may have had an unknown outcome, or another coordinator.
+                    if !state.migration().is_some_and(Record::is_running) {
+                        self.close_record_to_services().await;
+                    }
                     let mut report = MigrationReport::new(&self.topic, ending, &state);
                     if self.coordinator.is_growing() {
                         // The record describes the last migration again.
@@ -376,12 +380,8 @@ impl Driver {
         }
         let result = commit(&*self.shared.registry, complete).await;
         self.coordinator.wrote(written(&result));
-        if ends_pauses
-            && result.is_ok()
-            && let Err(error) = self.let_services_write(false).await
-        {
-            tracing::warn!(topic = %self.topic, error = %escaped(&error),
-                "services can still write the migration's record");
+        if ends_pauses && result.is_ok() {
+            self.close_record_to_services().await;
         }
         match result {
             Ok(()) => self.conflicts = 0,
@@ -402,6 +402,13 @@ impl Driver {
 
     async fn let_services_write(&self, may_write: bool) -> Result<(), RegistryError> {
         self.shared.registry.let_services_write(&path::migration(&self.topic), may_write).await
+    }
+
+    async fn close_record_to_services(&self) {
+        if let Err(error) = self.let_services_write(false).await {
+            tracing::warn!(topic = %self.topic, error = %escaped(&error),
+                "services may still be able to write the migration's record; run `zmsctl secure`");
+        }
     }
 
     /// Returns the checks that keep a migration from starting on a cluster that is being removed.

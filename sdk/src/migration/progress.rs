@@ -307,9 +307,7 @@ pub(super) fn pauses_producers(before: Option<&Record>, after: &Record) -> bool 
     after.phase == Phase::Fence && before.is_none_or(|before| before.phase != Phase::Fence)
 }
 
-/// Returns whether no pause follows a write. A migration's last write counts too, in case its coordinator has
-/// died just after the cutover.
+/// Returns whether a write is a cutover or an end, after which no pause follows.
 pub(super) fn ends_pauses(before: Option<&Record>, after: &Record) -> bool {
-    let could_pause = before.is_some_and(|before| before.phase.is_before_the_flip());
-    after.phase == Phase::Idle || (could_pause && !after.phase.is_before_the_flip())
+    before.is_some_and(|before| before.phase.is_before_the_flip()) && !after.phase.is_before_the_flip()
 }

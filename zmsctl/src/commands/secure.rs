@@ -7,6 +7,7 @@ use zms_core::migration::registration::RegistrationName;
 use zms_sdk::{
     admin::AdminError,
     registry::{SecureReport, SecureRequest, ZooKeeper},
+    spi::RegistryError,
 };
 
 use crate::{
@@ -50,8 +51,14 @@ impl SecureArgs {
             allows_java: self.allow_java,
             is_forced: self.force,
         };
-        let report =
-            ZooKeeper::secure(context.zookeeper_options()?, &request).await.map_err(AdminError::from)?;
+        let report = match ZooKeeper::secure(context.zookeeper_options()?, &request).await {
+            Err(error @ RegistryError::Denied { .. }) => {
+                let remedy =
+                    "it needs the operators' identity, which is that of --operators once a run has begun";
+                return Err(CommandError::Refused(format!("{error}; {remedy}")));
+            }
+            report => report.map_err(AdminError::from)?,
+        };
         let exclusions = exclusions(&report);
         if !report.is_applied {
             let reasons = exclusions.join("; ");
@@ -87,8 +94,8 @@ fn exclusions(report: &SecureReport) -> Vec<String> {
         let clients: BTreeSet<_> = names.map(RegistrationName::describe).collect();
         (!clients.is_empty()).then(|| format!("{} {problem}", listed(&clients)))
     };
-    let unknown = "may lack the identity, and then could not register again; restart them with it. Versions before \
-                   0.2.0 do not show their identity";
+    let unknown = "may lack the identity, and then could neither register again nor change entries; \
+                   restart them with it. Versions before 0.2.0 do not show their identity";
     let java = "could not register again, because ZMS's Java client has no credentials; add --allow-java";
     describe(&report.excluded, unknown).into_iter().chain(describe(&report.excluded_java, java)).collect()
 }

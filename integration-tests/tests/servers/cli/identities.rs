@@ -81,6 +81,7 @@ fn neither_a_service_nor_a_stranger_can_change_or_add_an_entry(operator: &Operat
     assert_eq!(rights(&operator.registry, Some("app:guess")), [""; 0]);
     assert_eq!(rights(&operator.registry, None), [""; 0]);
     operator.run_line(&format!("{SERVICE} secure --operators app:second --services a:b")).expect(5);
+    operator.run_line("secure --operators ops:first").expect(5);
 
     operator.run_line(&format!("{OPERATOR} topic allow-java open")).expect(0);
     assert_contains(
@@ -145,7 +146,13 @@ fn securing_locks_out_no_client_and_no_operator_unasked() {
     );
     block_on(stranger.unregister(nodes[1])).unwrap_err();
     block_on(service.unregister(nodes[1])).unwrap();
-    operator.run_line(&format!("{hand_over} --allow-java")).expect(0);
+    let controller = "/zms/controller/with-the-old-identity";
+    block_on(service.create("/zms/controller", "".into())).unwrap();
+    block_on(service.register(controller, "{}".into())).unwrap();
+    operator.run_line(&format!("{hand_over} --allow-java")).expect(5);
+    operator.run_line(&format!("{hand_over} --allow-java --force")).expect(0);
+    assert_eq!(block_on(service.read(controller)).unwrap(), None);
+    assert_contains(&operator.run_line(&hand_over).expect(5).stderr, "needs the operators' identity");
     assert_eq!(rights(&operator.registry, None), ["/zms/topic/a cd"]);
     operator.run_line(&format!("{OPERATOR} group set a --suspend")).expect(5);
     operator.run_line("--zk-auth ops:new group set a --suspend").expect(0);

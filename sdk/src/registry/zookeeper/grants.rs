@@ -22,7 +22,7 @@ pub(super) enum Grants {
     Fixed(Arc<[Acl]>),
     /// The connection's identity gets all rights, and anyone may read and register.
     OneIdentity {
-        /// Whether anyone may create nodes in the root, as in a registry that is not secured yet.
+        /// Whether anyone may change the root, as in a registry that is not secured yet.
         is_root_open: bool,
     },
     TwoIdentities(Identities),
@@ -51,7 +51,7 @@ impl Grants {
         Ok(match root {
             Some(((data, _), (acl, _))) if data == SECURED => Self::TwoIdentities(Identities::of_root(&acl)),
             root => {
-                let is_open = |entry: &Acl| is_anonymous(entry) && entry.permission().has(Permission::CREATE);
+                let is_open = |entry: &Acl| is_anonymous(entry) && entry.permission().has(Permission::WRITE);
                 Self::OneIdentity { is_root_open: root.is_some_and(|(_, (acl, _))| acl.iter().any(is_open)) }
             }
         })

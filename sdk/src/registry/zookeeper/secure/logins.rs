@@ -36,6 +36,10 @@ impl Logins {
         has_identity: bool,
         known: Option<&Identities>,
     ) -> Result<Self, RegistryError> {
+        // The server hides the digests of the known identities from a client that is no operator.
+        if known.is_some() && !has_identity {
+            return Err(RegistryError::Denied { path: ROOT.to_owned() });
+        }
         let (operators, services) = known.map_or_default(|it| (&it.operators[..], &it.services[..]));
         let operators = parse_all(&request.operators, operators).await?;
         let services = parse_all(&request.services, services).await?;

@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fmt};
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{
-    metadata::path::{CLUSTERS, GROUPS, MIGRATIONS, ROOT, TOPICS, UNLISTED},
+    metadata::path::{CLUSTERS, CONTROLLERS, GROUPS, MIGRATIONS, ROOT, TOPICS, UNLISTED},
     migration::{Phase, Record},
 };
 use zookeeper_client::{Acl, AuthId, Client, Error, Permission, Stat};
@@ -74,7 +74,8 @@ pub struct SecureReport {
 
 impl ZooKeeper {
     /// Sets the ACL of every node, so that only operators change entries and only services register. New nodes
-    /// then get the same identities. Repeating it is safe, and keeps the rights that Java clients were given.
+    /// then get the same identities. An operator can repeat it, which keeps the rights that Java clients were
+    /// given.
     ///
     /// It opens a session of its own, which logs in with every password of the request.
     ///
@@ -121,6 +122,11 @@ impl ZooKeeper {
             let before = report.changed;
             walk.pass(Pass::Apply, &mut report).await?;
             if report.changed == before {
+                // A controller without the operators' identity would stay the leader, and fail nothing over. One
+                // that has it joins the election again.
+                for path in report.excluded.iter().filter(|path| parent(path) == Some(CONTROLLERS)) {
+                    self.unregister(path).await?;
+                }
                 return Ok(SecureReport { is_applied: true, ..report });
             }
         }
@@ -199,6 +205,10 @@ impl Walk<'_> {
     async fn visit(&self, path: &str, pass: Pass) -> Result<Visited, Error> {
         let (acl, stat) = self.client.get_acl(path).await?;
         if stat.ephemeral_owner != 0 {
+            // No client makes an entry, a record or a directory ephemeral, so its owner could still change it.
+            if is_entry(path) || matches!(parent(path), Some(ROOT | MIGRATIONS)) {
+                return Ok(Visited::Foreign);
+            }
             return Ok(self.ephemeral(path, &acl, &stat));
         }
         let data = self.client.get_data(path).await?.0;
