@@ -45,6 +45,10 @@ fn name_servers_and_brokers_are_reached_over_tls_with_the_properties_of_kafka() 
             "clean"
         );
 
+        set("--property ssl.cipher.suites=aNULL:@SECLEVEL=0");
+        fails("ssl.cipher.suites");
+        set("--unset-property ssl.cipher.suites");
+
         // The certificate names only the address.
         set(&format!("--bootstrap {}", bootstrap.replace("127.0.0.1", "localhost")));
         fails("TLS handshake failed");

@@ -49,7 +49,8 @@ impl Tls {
         })?;
         builder.set_cert_store(trusted.build());
         identify(settings, &mut builder)?;
-        apply(settings, "ssl.cipher.suites", |list| Ok(builder.set_cipher_list(list)?))?;
+        // With an anonymous suite, the server would need no certificate, and OpenSSL would verify nothing.
+        apply(settings, "ssl.cipher.suites", |list| Ok(builder.set_cipher_list(&format!("{list}:!aNULL"))?))?;
         apply(settings, "ssl.curves.list", |list| Ok(builder.set_groups_list(list)?))?;
         apply(settings, "ssl.sigalgs.list", |list| Ok(builder.set_sigalgs_list(list)?))?;
         for property in ["ssl.engine.location", "ssl.providers"] {
