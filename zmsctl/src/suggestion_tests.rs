@@ -76,6 +76,9 @@ fn no_message_formats_a_name_into_a_command() {
     for source in ["src", "../sdk/src", "../sdk/core/src"] {
         find_formatted_commands(&Path::new(env!("CARGO_MANIFEST_DIR")).join(source), &mut found);
     }
-    found.retain(|line| !line.contains("zmsctl top "));
+    // These are a heading, a status, and a list of subcommands.
+    found.retain(|line| {
+        !["zmsctl top ", "serve does not answer", "topic {command}"].iter().any(|it| line.contains(it))
+    });
     assert_eq!(found, [""; 0], "build these with zmsctl!");
 }

@@ -179,7 +179,7 @@ fn apply_refuses_the_costliest_files_within_a_gibibyte() {
         (numbered(150_000, |it| format!("[topics.t{it}]\ncluster='a'\n")), "more than 100000 entries"),
         (format!("x = '{}'", "x".repeat(120 << 20)), "too much text"),
     ] {
-        std::fs::write(&file, text).unwrap();
+        fs::write(&file, text).unwrap();
         let script = format!("ulimit -d 1048576; zmsctl apply '{}' --plan", file.path().display());
         assert_contains(&operator.paste(&script).expect(21).stdout, fault);
     }

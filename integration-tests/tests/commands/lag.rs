@@ -159,8 +159,11 @@ fn a_batch_that_fails_as_a_whole_is_shown_with_all_of_its_messages() {
     let _service = block_on(async {
         let zms =
             Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect().await.unwrap();
-        let subscriber =
-            zms.subscribe(&fixture.topic).batch_wait(TIMEOUT).retry(RetryPolicy::new().attempts(1));
+        let subscriber = zms
+            .subscribe(&fixture.topic)
+            .publish_errors(true)
+            .batch_wait(TIMEOUT)
+            .retry(RetryPolicy::new().attempts(1));
         (subscriber.handle_batch(3, |_| async { Err::<(), _>("one is invalid") }).await.unwrap(), zms)
     });
     let expected =

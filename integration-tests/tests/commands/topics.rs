@@ -209,7 +209,8 @@ fn znodes_are_writable_only_by_their_creator_by_default() {
     known(&change("guarded")).expect(0);
     // A topic that this identity cannot change does not affect the others.
     known(&["topic", "add", "theirs", "--cluster", "shared"]).expect(0);
-    operator.done(&["topic", "add", "ours", "--cluster", "shared"]);
+    operator.run(&["topic", "add", "ours", "--cluster", "shared"]).expect(5);
+    known(&["topic", "add", "ours", "--cluster", "shared", "--acl", "open"]).expect(0);
     let set = ["topic", "set", "theirs", "ours", "--producer", "linger=20ms", "-o", "json"];
     let rows = operator.run(&set).expect(5).json();
     assert!(rows[0]["problem"].as_str().unwrap().contains("/zms/topic/theirs"), "{rows}");

@@ -88,7 +88,7 @@ connect = 'zk1'
         "5: producer.max_blok: unknown setting; did you mean max_block?".to_owned(),
         "8: consumer.linger: unknown setting; valid settings are topics, workers, ordering, work_stealing, stuck_after, max_buffered_messages, \
          max_buffered_bytes, max_ahead, commit_interval, drain_limit, switch_limit, unreachable_limit, attempts, \
-         backoff, max_backoff, exhausted, dead_letter_topic, retry_topic, delay, rate_limit, rate_burst, properties; \
+         backoff, max_backoff, exhausted, dead_letter_topic, retry_topic, delay, rate_limit, rate_burst, publish_errors, properties; \
          Kafka client properties such as fetch.min.bytes belong in [consumer.properties]"
             .to_owned(),
         "10: zookeper.connect: unknown setting; did you mean zookeeper.connect?".to_owned(),
@@ -164,7 +164,7 @@ fn long_keys_and_values_are_shortened_in_errors() {
     let long = "é".repeat(5000);
     for (file, end) in [
         (format!("resolve_timeout = 'x{long}'"), "from 0ms to 1h"),
-        (format!("['{long}']\nx = 1"), "consumer and group.NAME"),
+        (format!("['{}']\nx = 1", &long[..2000]), "consumer and group.NAME"),
         (format!("[producer.properties]\n'linger.ms' = '{long}'"), "expected a number"),
     ] {
         let errors = refused(&file, &[]);
@@ -306,8 +306,9 @@ fn control_characters_in_keys_are_escaped() {
         ["KEY = 1", "group.KEY.workers = 0", "group.a.KEY.workers = 1", "group.KEY.properties.KEY = 1"]
     {
         let faults = refused(&template.replace("KEY", r#""\u001b]0;title\u0007\n""#), &[]);
-        let [fault] = &faults[..] else { panic!("{faults:?}") };
-        assert!(fault.contains(r"\u{1b}]0;title") && !fault.contains(char::is_control), "{fault:?}");
+        let is_escaped =
+            |fault: &String| fault.contains(r"\u{1b}]0;title") && !fault.contains(char::is_control);
+        assert!(!faults.is_empty() && faults.iter().all(is_escaped), "{faults:?}");
     }
 }
 

@@ -159,7 +159,8 @@ fn the_list_covers_what_any_entry_can_set_but_not_a_services_own_password() {
         |name| policy.check(&ClientProperties::new(&cluster, &pairs(&format!("{name}=${{env:OTHER}}"))));
     assert!(added("group.remote.assignor").is_err());
     assert!(added("sasl.password").is_ok());
-    let error = check(&policy, "k:1", "", "group.remote.assignor=${env:PW}").unwrap_err();
+    let error = policy.check(&ClientProperties::new(&cluster, &pairs("group.remote.assignor=${env:PW}")));
+    let error = error.unwrap_err();
     assert!(error.contains("k:1 would get credentials"), "{error}");
 }
 
