@@ -158,7 +158,7 @@ fn apply_refuses_endless_input_and_counts_the_entries_of_a_large_file() {
     let operator = Operator::with_clusters();
     assert_contains(
         &operator.paste("zmsctl apply - --plan < /dev/zero").expect(21).stderr,
-        "limit of 128 MiB",
+        "limit of 64 MiB",
     );
     let topics: Vec<_> = (0..300).map(|number| format!("[topics.t{number}]\ncluster = \"a\"\n")).collect();
     let applied = operator.feed(&["apply", "-", "--no-broker-checks"], &topics.concat()).expect(0);
@@ -176,8 +176,12 @@ fn apply_refuses_the_costliest_files_within_a_gibibyte() {
             format!("[topics.t.{}]\n{}", "k".repeat(50_000), numbered(50_000, |it| format!("a{it}=1\n"))),
             "too long",
         ),
-        (numbered(150_000, |it| format!("[topics.t{it}]\ncluster='a'\n")), "more than 100000 entries"),
-        (format!("x = '{}'", "x".repeat(120 << 20)), "too much text"),
+        (numbered(150_000, |it| format!("[topics.t{it}]\ncluster='a'\n")), "more than 1 GiB"),
+        (
+            numbered(300, |it| format!("[topics.t{it}]\nextra='{{\"x\":[{}0]}}'\n", "0,".repeat(50_000))),
+            "1 GiB",
+        ),
+        (format!("x = '{}'", "x".repeat(60 << 20)), "too much text"),
     ] {
         fs::write(&file, text).unwrap();
         let script = format!("ulimit -d 1048576; zmsctl apply '{}' --plan", file.path().display());

@@ -21,6 +21,8 @@ const YEAR: Duration = Duration::from_hours(365 * 24);
 const BILLION: u64 = 1_000_000_000;
 /// Each group has a copy of the section `consumer`, which can take a few megabytes.
 const MAX_GROUPS: usize = 256;
+/// Each group has a copy of this list too.
+const MAX_TOPICS: usize = 10_000;
 
 /// The configured defaults for all subscriptions, and the overrides for individual groups.
 #[derive(Debug, Clone, Default)]
@@ -97,9 +99,10 @@ fn check_backoff(source: &mut ConfigSource<'_>, section: &[&str], options: &Opti
 
 /// Documented on the setters of [`Subscriber`](crate::Subscriber) and [`RetryPolicy`](crate::RetryPolicy).
 const KEYS: &[Key<Options>] = &[
-    Key::text("topics", "topic names", |options, list| {
+    Key::text("topics", "up to 10000 topic names", |options, list| {
         let topics: Vec<_> = list.split(',').map(|name| name.trim().to_owned()).collect();
-        topics.iter().all(|name| TopicName::new(name).is_ok()).then(|| Options { topics, ..options })
+        let is_valid = topics.len() <= MAX_TOPICS && topics.iter().all(|name| TopicName::new(name).is_ok());
+        is_valid.then(|| Options { topics, ..options })
     }),
     Key::count("workers", 1..=10_000, |options, workers| Options {
         workers: to_usize(workers),

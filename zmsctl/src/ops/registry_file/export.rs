@@ -143,7 +143,7 @@ async fn downgrades(context: &Context, snapshot: &Snapshot) -> Result<Vec<String
 
 /// Plans a restore, so that the operator learns of its obstacles while the registry still exists.
 async fn obstacles_to_a_restore(text: &str) -> Result<Vec<Fault>, CommandError> {
-    let mut file = match RegistryFile::parse(text.as_bytes()) {
+    let mut file = match RegistryFile::parse(text.as_bytes(), false) {
         Ok(file) => file,
         Err(faults) => return Ok(faults),
     };

@@ -23,17 +23,19 @@ use crate::{
         inventory::Inventory,
         registry_file::{
             apply::{plan::Plan, pools},
-            file::{MAX_FILE_BYTES, RegistryFile},
+            file::RegistryFile,
         },
     },
     output::view::View,
 };
 
+/// The plan of a larger file would not fit into 1 GiB of memory.
+const MAX_FILE_BYTES: u64 = 64 << 20;
+
 pub(crate) const HELP: &str = "\
 Entries that are not in the file are left alone. An invalid file changes nothing (exit code 21). A difference that this
 command does not make, such as another cluster or partition count for an existing topic, is reported with exit code 5,
-and the other entries are applied. A config that differs is changed, as by `topic alter`. The file may have up to 128 MiB
-and 100,000 entries.
+and the other entries are applied. A config that differs is changed, as by `topic alter`.
 
 With `pool = \"main\"` in place of `cluster`, a new topic goes to the cluster with the lowest load, and an existing one may
 be on any cluster of the pool. `standby = true` chooses the standby from the pool.
@@ -70,6 +72,9 @@ pub(crate) struct ApplyArgs {
     /// for topics are neither checked nor carried out.
     #[arg(long)]
     no_broker_checks: bool,
+    /// Accept a file that needs more than 1 GiB of memory, as one with 64 MiB or about 50,000 entries does.
+    #[arg(long)]
+    no_limit: bool,
     #[command(flatten)]
     entry: NewEntryArgs,
     #[command(flatten)]
@@ -79,7 +84,7 @@ pub(crate) struct ApplyArgs {
 impl ApplyArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let name = self.file.display().to_string();
-        let mut file = match RegistryFile::parse(&self.read().await?) {
+        let mut file = match RegistryFile::parse(&self.read().await?, !self.no_limit) {
             Ok(file) => file,
             Err(faults) => return Ok(report::invalid(&name, faults)),
         };
@@ -124,13 +129,12 @@ impl ApplyArgs {
     }
 
     async fn read(&self) -> Result<Vec<u8>, CommandError> {
-        let path = self.file.clone();
+        let (path, limit) = (self.file.clone(), if self.no_limit { u64::MAX } else { MAX_FILE_BYTES });
         run_blocking(move || {
             let read = if path.as_os_str() == "-" {
-                read_limited(io::stdin())
+                read_limited(io::stdin(), limit)
             } else {
-                File::open(&path)
-                    .and_then(|file| check_size(file.metadata()?.len()).and_then(|()| read_limited(file)))
+                File::open(&path).and_then(|file| read_limited(file, limit))
             };
             let message = |error| format!("cannot read {}: {error}", path.display());
             read.map_err(|error| CommandError::WithCode { message: message(error), code: Exit::InvalidFile })
@@ -139,15 +143,13 @@ impl ApplyArgs {
     }
 }
 
-fn read_limited(input: impl Read) -> io::Result<Vec<u8>> {
+fn read_limited(input: impl Read, limit: u64) -> io::Result<Vec<u8>> {
     let mut data = Vec::new();
-    check_size(input.take(MAX_FILE_BYTES + 1).read_to_end(&mut data)? as u64)?;
-    Ok(data)
-}
-
-fn check_size(bytes: u64) -> io::Result<()> {
-    if bytes > MAX_FILE_BYTES {
-        return Err(io::Error::other(format!("it is larger than the limit of {} MiB", MAX_FILE_BYTES >> 20)));
+    if input.take(limit.saturating_add(1)).read_to_end(&mut data)? as u64 > limit {
+        return Err(io::Error::other(format!(
+            "it is larger than the limit of {} MiB; add --no-limit",
+            limit >> 20
+        )));
     }
-    Ok(())
+    Ok(data)
 }

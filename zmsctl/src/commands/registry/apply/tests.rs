@@ -310,7 +310,7 @@ async fn edits_and_migrations_between_the_plan_and_the_writes_are_detected() {
     operator.run("topic add moving --cluster a").await.expect(0);
     let file = ["added", "moving", "orders", "quiet"]
         .map(|name| format!("[topics.{name}]\ncluster = 'a'\nproducer.linger = 5\n"));
-    let file = RegistryFile::parse(file.concat().as_bytes()).unwrap();
+    let file = RegistryFile::parse(file.concat().as_bytes(), true).unwrap();
     let mut plan = Plan::new(&file, operator.0.shared(), None).await.unwrap();
     operator.run("topic add added --cluster b").await.expect(0);
     operator.run("topic set orders --producer linger=9").await.expect(0);

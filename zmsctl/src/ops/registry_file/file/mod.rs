@@ -21,8 +21,6 @@ use crate::ops::{problem::Problem, registry::migration_nodes::MigrationNodes};
 
 /// The version of the file's layout.
 pub(crate) const SCHEMA: i32 = 1;
-/// Enough for 10,000 topics with their groups and the full history of their migrations.
-pub(crate) const MAX_FILE_BYTES: u64 = 128 << 20;
 
 type Settings = BTreeMap<String, String>;
 

@@ -19,7 +19,7 @@ use zms_sdk::{
 };
 
 use super::{
-    ClusterTable, Encoding, GroupTable, MAX_FILE_BYTES, Placement, RegistryFile, SCHEMA, TopicTable,
+    ClusterTable, Encoding, GroupTable, Placement, RegistryFile, SCHEMA, TopicTable,
     fields::{EXTRA, OMITTED_SECRETS},
     parts::{self, Part},
     table::{Fault, Lines, MAX_FAULTS, Place, Table, integer},
@@ -29,40 +29,54 @@ use crate::{
     time,
 };
 
-/// A plan needs some kilobytes for each entry.
-const MAX_ENTRIES: usize = 100_000;
+/// The memory that a plan may need, which leaves room for the process within 1 GiB.
+const MAX_PLAN_BYTES: usize = 800 << 20;
+// The measured memory of a plan and its report.
+const PER_BYTE: usize = 10;
+const PER_ENTRY: usize = 8000;
+const PER_TOKEN: usize = 320;
+/// An `extra` and a `record` are JSON inside a string.
+const PER_JSON_VALUE: usize = 640;
 
 impl RegistryFile {
-    /// Returns the faults that it finds, but only the first syntax error.
-    pub(crate) fn parse(data: &[u8]) -> Result<Self, Vec<Fault>> {
+    /// Returns the faults that it finds, but only the first syntax error. With `is_limited`, it refuses a file
+    /// whose plan would need more than 1 GiB of memory.
+    pub(crate) fn parse(data: &[u8], is_limited: bool) -> Result<Self, Vec<Fault>> {
         let refuse = |line, message: &str| vec![Fault { line, message: message.to_owned() }];
-        if data.len() as u64 > MAX_FILE_BYTES {
-            return Err(refuse(1, "the file is too large; split it, and apply its parts in order"));
-        }
         let text = str::from_utf8(data).map_err(|error| {
             let line = data[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
             refuse(line, "not UTF-8; save the file in that encoding")
         })?;
-        let mut parser = Parser { lines: Lines::of("", 1), faults: Vec::new(), entries: 0 };
+        let mut parser = Parser { lines: Lines::of("", 1), faults: Vec::new() };
         let mut file = Self::default();
-        let (mut first_line, mut is_empty) = (1, true);
-        for Part { text, excess } in parts::split(text.trim_start_matches('\u{feff}')) {
+        let (mut first_line, mut is_empty, mut memory) = (1, true, 0);
+        for Part { text, tokens, is_cut } in parts::split(text.trim_start_matches('\u{feff}')) {
             let text = text.replace("\r\n", "\n");
             parser.lines = Lines::of(&text, first_line);
             first_line = parser.lines.at(text.len());
             let root = DeTable::parse(&text).map_err(|error| {
                 refuse(parser.lines.at(error.span().map_or(0, |it| it.start)), error.message())
             })?;
-            if let Some(excess) = excess {
-                return Err(refuse(first_line, excess));
+            if is_cut {
+                return Err(refuse(
+                    first_line,
+                    "too much text follows the last table header such as [topics.NAME]",
+                ));
+            }
+            let entries = root.get_ref().values().filter_map(|it| Some(it.get_ref().as_table()?.len()));
+            let json_values = text.matches([',', '[', '{']).count();
+            memory += text.len() * PER_BYTE
+                + entries.sum::<usize>() * PER_ENTRY
+                + tokens * PER_TOKEN
+                + json_values * PER_JSON_VALUE;
+            if is_limited && memory > MAX_PLAN_BYTES {
+                return Err(refuse(
+                    first_line,
+                    "the file would need more than 1 GiB of memory; add --no-limit",
+                ));
             }
             is_empty &= root.get_ref().is_empty();
             parser.part(root.get_ref(), &mut file);
-            if parser.entries > MAX_ENTRIES {
-                let message =
-                    format!("more than {MAX_ENTRIES} entries; split the file, and apply its parts in order");
-                return Err(refuse(first_line, &message));
-            }
         }
         if is_empty {
             return Err(refuse(1, "the file is empty"));
@@ -75,7 +89,6 @@ struct Parser {
     /// Those of the current part.
     lines: Lines,
     faults: Vec<Fault>,
-    entries: usize,
 }
 
 impl Parser {
@@ -121,7 +134,6 @@ impl Parser {
     ) {
         let expected = format!("expected one table for each {kind}, such as [{kind}s.NAME]");
         let Some(section) = section.as_table() else { return self.fault(at, expected) };
-        self.entries += section.len();
         for (key, value) in section {
             let at = key.span().start;
             match (key.get_ref().parse(), value.get_ref().as_table()) {

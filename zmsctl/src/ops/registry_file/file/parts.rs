@@ -5,9 +5,7 @@ use toml_parser::{Source, lexer::TokenKind};
 /// A part ends at the first entry after one of these sizes. A smaller file is parsed as a whole.
 const USUAL: Size = Size { tokens: 200_000, bytes: 4 << 20 };
 /// The largest part. Every second token can start a table, which takes a kilobyte.
-const LARGEST: Size = Size { tokens: 600_000, bytes: 24 << 20 };
-/// The limit of the whole file, whose keys and values are all kept. An entry usually has 20 to 40 tokens.
-const MAX_TOKENS: usize = 4_000_000;
+const LARGEST: Size = Size { tokens: 600_000, bytes: 16 << 20 };
 
 #[derive(Clone, Copy)]
 struct Size {
@@ -23,26 +21,24 @@ impl Size {
 
 pub(super) struct Part<'a> {
     pub(super) text: &'a str,
-    /// Set if the file has exceeded a limit, at the end of `text`. No part follows then.
-    pub(super) excess: Option<&'static str>,
+    pub(super) tokens: usize,
+    /// Set if the part would be too large with the line after `text`. No part follows then.
+    pub(super) is_cut: bool,
 }
 
 pub(super) fn split(text: &str) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     // The offset and the token's number, of the part's start and of the current line's.
     let (mut start, mut line) = ((0, 0), (0, 0));
-    let (mut depth, mut keys) = (0_usize, None);
+    let (mut depth, mut keys, mut count) = (0_usize, None, 0);
     for (number, token) in Source::new(text).lex().enumerate() {
         let size =
             |(offset, number): (usize, usize)| Size { tokens: number - start.1, bytes: offset - start.0 };
-        let excess = if number > MAX_TOKENS {
-            Some("the file has too many keys and values; split it, and apply its parts in order")
-        } else {
-            let is_too_large = size((token.span().end(), number)).exceeds(LARGEST);
-            is_too_large.then_some("too much text follows the last table header such as [topics.NAME]")
-        };
-        if excess.is_some() {
-            parts.push(Part { text: &text[start.0..line.0], excess });
+        let up_to_the_line =
+            |is_cut| Part { text: &text[start.0..line.0], tokens: size(line).tokens, is_cut };
+        count = number;
+        if size((token.span().end(), number)).exceeds(LARGEST) {
+            parts.push(up_to_the_line(true));
             return parts;
         }
         match token.kind() {
@@ -56,14 +52,14 @@ pub(super) fn split(text: &str) -> Vec<Part<'_>> {
                 depth = depth.saturating_sub(1);
                 let starts_entry = keys.take() == Some(2);
                 if starts_entry && size(line).exceeds(USUAL) {
-                    parts.push(Part { text: &text[start.0..line.0], excess: None });
+                    parts.push(up_to_the_line(false));
                     start = line;
                 }
             }
             _ => {}
         }
     }
-    parts.push(Part { text: &text[start.0..], excess: None });
+    parts.push(Part { text: &text[start.0..], tokens: count - start.1, is_cut: false });
     parts
 }
 
@@ -76,7 +72,7 @@ mod tests {
         let entry = "[topics.'a.b']\nx = \"\"\"\n[in.text]\n\"\"\"\ny = [\n[1.5]\n]\n[topics.'a.b'.config]\n";
         let text = entry.repeat(20_000);
         let parts = split(&text);
-        assert!(parts.len() > 2 && parts.iter().all(|it| it.text.starts_with(entry) && it.excess.is_none()));
+        assert!(parts.len() > 2 && parts.iter().all(|it| it.text.starts_with(entry) && !it.is_cut));
         assert_eq!(parts.iter().map(|it| it.text).collect::<String>(), text);
     }
 }
