@@ -2,15 +2,15 @@
 
 use std::io::{self, IsTerminal};
 
-use textwrap::{Options, WordSplitter};
+use textwrap::{Options, WordSeparator, WordSplitter, core::Word};
 
 use crate::text::sanitize;
 
 /// The width of output that goes to a file or a pipe.
 const DEFAULT_WIDTH: usize = 100;
 
-/// Wraps `text` behind `prefix`, and indents the further lines alike. A command at its end stays on one line,
-/// so that it can be pasted.
+/// Wraps `text` behind `prefix`, and indents the further lines alike. A command stays on one line, so that it
+/// can be pasted.
 pub(crate) fn hanging(prefix: &str, text: &str) -> String {
     let terminal = || {
         let is_shown = io::stdout().is_terminal() || io::stderr().is_terminal();
@@ -36,6 +36,7 @@ fn within(width: usize, prefix: &str, text: &str) -> String {
         return format!("{prefix}{command}");
     }
     let options = Options::new(width).break_words(false).word_splitter(WordSplitter::NoHyphenation);
+    let options = options.word_separator(WordSeparator::Custom(words));
     let lines = textwrap::fill(sentence, options.initial_indent(prefix).subsequent_indent(&indent));
     let used = lines.lines().last().map_or(0, |line| line.chars().count());
     match command {
@@ -43,6 +44,37 @@ fn within(width: usize, prefix: &str, text: &str) -> String {
         _ if used + 1 + command.chars().count() <= width => format!("{lines} {command}"),
         _ => format!("{lines}\n{indent}{command}"),
     }
+}
+
+/// Splits a sentence at its spaces, except inside a command. That ends with its backtick, or with its clause.
+fn words(mut text: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
+    Box::new(std::iter::from_fn(move || {
+        let ends: &[char] = match text {
+            "" => return None,
+            _ if text.starts_with("`zmsctl ") || text.starts_with("`export ") => &['`'],
+            _ if text.starts_with("zmsctl ") => &[',', ';'],
+            _ => &[],
+        };
+        let end = if ends.is_empty() { 0 } else { end_of_command(text, ends) };
+        let rest = text[end..].trim_start_matches(|char| char != ' ').trim_start_matches(' ');
+        let word = &text[..text.len() - rest.len()];
+        text = rest;
+        Some(Word::from(word))
+    }))
+}
+
+/// Returns the offset of the first of `ends` outside of quotes, or else the length.
+fn end_of_command(text: &str, ends: &[char]) -> usize {
+    let (mut chars, mut is_quoted) = (text.char_indices().skip(1), false);
+    while let Some((at, char)) = chars.next() {
+        match char {
+            '\'' => is_quoted = !is_quoted,
+            '\\' if !is_quoted => _ = chars.next(),
+            _ if !is_quoted && ends.contains(&char) => return at,
+            _ => {}
+        }
+    }
+    text.len()
 }
 
 #[cfg(test)]
@@ -60,5 +92,10 @@ mod tests {
             "do: then run:\n    zmsctl migrate status"
         );
         assert_eq!(within(80, "do: ", "then run: zmsctl doctor"), "do: then run: zmsctl doctor");
+        assert_eq!(
+            within(16, "do: ", r"see `zmsctl group lag 'it'\''s ` b'`, or zmsctl migrate abort t; then go"),
+            "do: see\n    `zmsctl group lag 'it'\\''s ` b'`,\n    or\n    zmsctl migrate abort t;\n    \
+             then go"
+        );
     }
 }
