@@ -102,6 +102,19 @@ fn a_transaction_marker_is_no_lag_and_compaction_makes_the_lag_an_upper_bound() 
     assert_contains(&fired.stdout, "now at most 3");
 }
 
+#[test]
+fn the_lag_says_that_a_draining_migration_has_no_coordinator() {
+    let fixture = deployment("");
+    fixture.done("group add $T --topic $T");
+    fixture.done("produce $T old");
+    let migration = fixture.start("");
+    fixture.await_status(|status| status["phase"] == "drain");
+    let names_the_remedy = || fixture.run("group lag $T").expect(0).stderr.contains("zmsctl migrate resume");
+    assert!(!names_the_remedy());
+    migration.stop();
+    await_that("the lag names the remedy", names_the_remedy);
+}
+
 /// Starts the instance `billing-1`, whose handler rejects the payload `poison`.
 pub(crate) fn start_billing(fixture: &Deployment, publishes_errors: bool) -> (Zms, Subscription) {
     block_on(async {

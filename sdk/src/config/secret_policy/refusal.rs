@@ -29,7 +29,9 @@ impl Refusal {
                 HOSTS => &policy.hosts,
                 _ => &policy.insecure_hosts,
             };
-            if !missing.is_empty() {
+            if missing.is_empty() && list == ALLOW {
+                reasons.push("an item cannot have a comma, so list the directory of such a file".to_owned());
+            } else if !missing.is_empty() {
                 settings.push(format!("{list}={}", quoted(&[&present[..], &missing].concat().join(","))));
             }
         }

@@ -63,12 +63,13 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
         if kinds.iter().all(|kind| *kind == Committer::Sdk) {
             let detail = format!(
                 "group {name} has members without a registration ({labels}); this SDK committed their offsets, so they \
-                 have probably stopped or lost their registry session"
+                 have stopped, lost their registry session, or lack the services' identity"
             );
             return Some(Check::warn(
                 NAME,
                 detail,
-                "if they are still listed after their session timeout, stop or restart them",
+                "if they are still listed after their session timeout, stop them, or restart them with the \
+                 services' ZMS_ZK_AUTH",
             ));
         }
         let offsets: Vec<_> = unexplained.iter().flat_map(|member| commits(&group, topic, member)).collect();

@@ -2,17 +2,20 @@
 
 use std::time::Duration;
 
-use zms_core::zmsctl;
+use zms_core::{migration::Phase, zmsctl};
 use zms_sdk::{ClusterName, GroupName};
 
 use crate::{
     context::{Context, Output},
     error::CommandError,
-    ops::backlog::{
-        failures::{Counter, Unhandled},
-        lag::{Diagnosis, Lag, LagCause},
-        offset_reader::OffsetReader,
-        offsets::broadcast_notice,
+    ops::{
+        backlog::{
+            failures::{Counter, Unhandled},
+            lag::{Diagnosis, Lag, LagCause},
+            offset_reader::OffsetReader,
+            offsets::broadcast_notice,
+        },
+        migration::coordinators::Coordinators,
     },
     output::{
         print::note,
@@ -40,6 +43,18 @@ pub(crate) async fn run(
             "the group is suspended; `{}` resumes it",
             zmsctl!("group set {} --suspend false", name)
         ));
+    }
+    for topic in group.topic_names() {
+        // The members of a secured registry cannot switch their group. The lag is shown even if this read
+        // fails.
+        let is_draining =
+            admin.migration(&topic).await.is_ok_and(|it| it.is_some_and(|it| it.phase == Phase::Drain));
+        if is_draining && Coordinators::read(admin.registry(), &topic).await.is_ok_and(|it| it.is_empty()) {
+            let resume = zmsctl!("migrate resume {}", topic);
+            note(&format!(
+                "the migration of {topic} has no coordinator, so the group may wait for `{resume}`"
+            ));
+        }
     }
     let brokers = OffsetReader::new(admin.clone(), timeout);
     let lags = brokers.group_lags((&name, &group), cluster.as_ref()).await?;

@@ -254,7 +254,11 @@ pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
                 zmsctl!("group lag {} --cluster {}", group, cluster)
             )
         }
-        Blocker::ForeignMembers { .. } | Blocker::GroupBusy { .. } => "stop those consumers".to_owned(),
+        Blocker::ForeignMembers { .. } => {
+            "stop those consumers that `zmsctl clients` does not list, or give them the services' ZMS_ZK_AUTH"
+                .to_owned()
+        }
+        Blocker::GroupBusy { .. } => "stop those consumers".to_owned(),
         _ => return remedy_for_client(topic, blocker),
     })
 }
