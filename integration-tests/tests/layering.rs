@@ -56,7 +56,8 @@ const SDK: Rules = Rules {
 const CORE: Rules = Rules {
     layers: &[Layers {
         parent: "",
-        children: "compat verify placement routing migration consumer producer stats metadata backoff command text",
+        children: "compat verify placement routing migration consumer producer stats metadata backoff \
+                   command text",
     }],
     restricted: &[],
     separate: &[],

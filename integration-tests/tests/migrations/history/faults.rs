@@ -87,7 +87,7 @@ fn after_an_abort_the_topic_migrates_with_or_without_history() {
         fixture.operator.done(&["migrate", "abort", &fixture.topic]);
         let doctor = fixture.operator.done(&["doctor", "--topic", &fixture.topic]);
         assert!(!doctor.contains("unread record"), "{doctor}");
-        assert_fails_with(&fixture.copy("").wait(), &format!("--delete --topic '{}'", fixture.topic));
+        assert_fails_with(&fixture.copy("").wait(), &format!("--delete --topic {}", fixture.topic));
         if copies_again {
             fixture.target().delete_topic(&fixture.topic).unwrap();
             fixture.migrate_at_once(to("b").copy_history());

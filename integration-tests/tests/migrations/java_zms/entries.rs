@@ -202,8 +202,9 @@ fn java_follows_a_route_change_under_acls() {
     java.await_traffic_on("b");
 
     ops("zmsctl topic add json --cluster a --format json").expect(0);
-    for path in ["/zms/topic/json", "/zms/topic", "/zms/cluster/a"] {
+    let (read, register) = (&[Right::Read][..], &[Right::Read, Right::Create][..]);
+    for (path, granted) in [("/zms/topic/json", register), ("/zms/topic", read), ("/zms/cluster/a", read)] {
         let rights = operator.with_registry(async |registry| registry.anonymous_rights(path).await.unwrap());
-        assert_eq!(rights.unwrap().granted, [Right::Read, Right::Create], "{path}");
+        assert_eq!(rights.unwrap().granted, granted, "{path}");
     }
 }

@@ -59,6 +59,25 @@ fn a_client_logs_in_only_with_a_listed_secret_at_a_listed_host() {
 }
 
 #[test]
+fn pasted_settings_work_or_the_error_names_the_cause() {
+    let (fixture, cluster) = (Deployment::empty(), Shared::authorized());
+    fixture.operator.add_cluster_as(fixture.user(), "a", cluster);
+    let mut create =
+        fixture.operator.shell(&fixture.expand("zmsctl topic create $T --cluster a --partitions 1"));
+    let ended = child::run(create.env("ZMSCTL_TEST_PASSWORD", format!("{}\r\n", KafkaCluster::PASSWORD)));
+    // The user has no rights, so this denial follows a successful login.
+    assert_contains(&ended.stderr, "AuthorizationFailed");
+
+    for (change, cause) in [
+        ("--property sasl.jaas.config=${env:KAFKA_JAAS}".to_owned(), "set sasl.username and sasl.password"),
+        (format!("--bootstrap SASL_SSL://{}", cluster.bootstrap()), "security.protocol=SASL_SSL"),
+    ] {
+        let ended = fixture.run(&format!("cluster set a {change}"));
+        assert!(ended.code != 0 && ended.stderr.contains(cause), "{ended:?}");
+    }
+}
+
+#[test]
 fn by_default_neither_a_file_nor_an_entry_makes_a_client_connect_with_a_local_secret() {
     let collector = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     collector.set_nonblocking(true).unwrap();

@@ -173,6 +173,20 @@ fn long_keys_and_values_are_shortened_in_errors() {
     }
 }
 
+#[tokio::test]
+async fn long_names_and_a_java_login_are_refused_with_their_cause() {
+    let long = "i".repeat(40_000);
+    assert!(refused(&format!("instance = '{long}'"), &[])[0].contains("at most 255 bytes"));
+    let builder = ZmsBuilder::bare().kafka("127.0.0.1:9");
+    let error = builder.clone().instance(&long).connect().await.unwrap_err();
+    assert!(error.to_string().contains("more than the 255 allowed"), "{error}");
+    let error = builder.tune_producer(|it| it.client_id(&long)).connect().await.unwrap_err();
+    assert!(error.to_string().contains("1 to 1024 bytes"), "{error}");
+
+    let errors = refused("[producer.properties]\n'sasl.jaas.config' = 'password=hunter2'", &[]);
+    assert!(errors[0].contains("sasl.username") && !errors[0].contains("hunter2"), "{errors:?}");
+}
+
 #[test]
 fn a_password_is_never_shown() {
     for file in [
