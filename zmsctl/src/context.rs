@@ -46,8 +46,8 @@ pub(crate) struct RegistryArgs {
     zk_key: Option<String>,
 
     /// The ACL of the ZooKeeper nodes that this command creates; not a Kafka ACL. open: everyone may change them. guarded:
-    /// only operators, who are those of `secure`, or else the user of --zk-auth or --zk-sasl. Or a list as in zkCli.sh, such as
-    /// auth::cdrwa,world:anyone:r. Default: guarded if a user is given, otherwise open.
+    /// only operators, who are those of `secure`, or else the user of --zk-auth or --zk-sasl. Or a list as in
+    /// zkCli.sh, such as auth::cdrwa,world:anyone:r. Default: guarded if a user is given, otherwise open.
     #[arg(long, global = true, env = "ZMS_ACL", value_name = "ACL")]
     acl: Option<NodeAcl>,
 

@@ -26,8 +26,8 @@ macro_rules! zmsctl {
 
 const PLACEHOLDER: &str = "{}";
 
-/// A command line. Its operands must be added before its options, because a word after an option counts as the
-/// option's value.
+/// A command line. Its operands must be added before its options, because a word after an option counts as
+/// the option's value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct Command {
@@ -76,7 +76,8 @@ impl Command {
         if applies { self.fixed(flag) } else { self }
     }
 
-    /// Adds a subcommand or options that the program has chosen. They must contain no name, and are not quoted.
+    /// Adds a subcommand or options that the program has chosen. They must contain no name, and are not
+    /// quoted.
     pub fn fixed(mut self, words: impl AsRef<str>) -> Self {
         self.words.extend(words.as_ref().split_whitespace().map(|word| Word::Fixed(word.to_owned())));
         self

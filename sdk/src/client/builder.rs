@@ -270,8 +270,8 @@ impl ZmsBuilder {
     }
 
     /// Lists the bootstrap servers and token endpoints to which an entry may direct local credentials, over
-    /// verified TLS. Each is a host or `*.domain`, with an optional port. Default: `ZMS_SECRETS_HOSTS`, or else
-    /// none. A [Kafka address](Self::kafka) of the service's own needs no list.
+    /// verified TLS. Each is a host or `*.domain`, with an optional port. Default: `ZMS_SECRETS_HOSTS`, or
+    /// else none. A [Kafka address](Self::kafka) of the service's own needs no list.
     #[must_use]
     pub fn secret_hosts(mut self, hosts: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.secrets.hosts = hosts.into_iter().map(Into::into).collect();

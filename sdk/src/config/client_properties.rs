@@ -73,7 +73,8 @@ impl<'a> ClientProperties<'a> {
     pub(super) fn has_local_credentials(&self) -> bool {
         let is_certificate = |name: &str| name.starts_with("ssl.key") || name.starts_with("ssl.certificate.");
         let has_certificate = self.protocol().ends_with("ssl") && self.has_local(is_certificate);
-        // A token and a Kerberos ticket come from the process's environment. Kerberos is librdkafka's default.
+        // A token and a Kerberos ticket come from the process's environment. Kerberos is librdkafka's
+        // default.
         let uses_password = |mechanism: String| mechanism == "PLAIN" || mechanism.starts_with("SCRAM-");
         let has_token = self.is_kafka() && !self.resolved(MECHANISM).is_some_and(uses_password);
         // `RocketMQ` signs its requests whatever the protocol.
@@ -106,7 +107,8 @@ impl<'a> ClientProperties<'a> {
         let mut prefixes = self.servers().filter_map(|server| Some(server.split_once("://")?.0));
         match prefixes.find(|prefix| !prefix.eq_ignore_ascii_case(&protocol)) {
             Some(prefix) if self.is_kafka() && !is_unreadable => Err(format!(
-                "its address starts with {prefix}://, but {PROTOCOL} {}; set {PROTOCOL}={}, or correct the address",
+                "its address starts with {prefix}://, but {PROTOCOL} {}; set {PROTOCOL}={}, or correct \
+                 the address",
                 if self.get(PROTOCOL).is_some() { "differs" } else { "is not set" },
                 prefix.to_ascii_uppercase()
             )),

@@ -99,8 +99,8 @@ fn read(reference: &str) -> Result<String, Unreadable> {
     Ok(secret.to_owned())
 }
 
-/// Removes the final line ending and any blank lines after it, which editors and `echo` add to a secret. Spaces on
-/// the last line may belong to a password.
+/// Removes the final line ending and any blank lines after it, which editors and `echo` add to a secret.
+/// Spaces on the last line may belong to a password.
 pub(crate) fn without_trailing_lines(text: &str) -> &str {
     let content = text.trim_end().len();
     text[content..].find(['\r', '\n']).map_or(text, |spaces| &text[..content + spaces])

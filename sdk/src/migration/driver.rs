@@ -255,7 +255,8 @@ impl Driver {
                     None => self.wait(&state, &blockers).await,
                 },
                 Step::Done(ending) => {
-                    // The write that ended the pauses may have had an unknown outcome, or another coordinator.
+                    // The write that ended the pauses may have had an unknown outcome, or another
+                    // coordinator.
                     if !state.migration().is_some_and(Record::is_running) {
                         self.close_record_to_services().await;
                     }

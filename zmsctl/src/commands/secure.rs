@@ -18,17 +18,17 @@ use crate::{
 };
 
 pub(crate) const HELP: &str = "\
-An identity is USER:PASSWORD for ZooKeeper's digest scheme, or a USER of SASL. Write a password as ${file:/path} or
-${env:NAME}, because other users can see arguments. To change a password, name both identities, restart the clients
-with the new one, and then name only that.
+An identity is USER:PASSWORD for ZooKeeper's digest scheme, or a USER of SASL. Write a password as
+${file:/path} or ${env:NAME}, because other users can see arguments. To change a password, name both
+identities, restart the clients with the new one, and then name only that.
 
 Example:
   zmsctl secure --services 'services:${file:secrets/zookeeper-services}'";
 
 #[derive(Debug, Args)]
 pub(crate) struct SecureArgs {
-    /// The identity with which services read, register and take part in migrations. Repeatable. Default: those
-    /// that the registry has.
+    /// The identity with which services read, register and take part in migrations. Repeatable. Default:
+    /// those that the registry has.
     #[arg(long, value_name = "IDENTITY")]
     services: Vec<Credential>,
     /// The identity that changes entries. Repeatable. Default: those that the registry has, or else that of
@@ -79,7 +79,8 @@ impl SecureArgs {
         );
         let failure = (!report.foreign.is_empty()).then(|| {
             CommandError::Refused(format!(
-                "another identity owns {}; repeat this command with that identity among --operators, or remove them",
+                "another identity owns {}; repeat this command with that identity among --operators, or \
+                 remove them",
                 listed(&report.foreign)
             ))
         });

@@ -121,7 +121,8 @@ impl Printing {
                     // The SDK replaces a failed client, and a topic may yet be created. The rest needs an
                     // operator.
                     if failure.kind != PersistentFailureKind::Fatal && failure.kind != PersistentFailureKind::UnknownTopic {
-                        let (subject, cluster, reason) = (&self.subject, failure.cluster, escaped(&failure.reason));
+                        let (subject, cluster) = (&self.subject, failure.cluster);
+                        let reason = escaped(&failure.reason);
                         return Err(CommandError::Refused(format!("{subject} on cluster {cluster}: {reason}")));
                     }
                 }

@@ -8,11 +8,12 @@ pub const MAX_TOPIC_LENGTH: usize = 249;
 pub const MAX_NAME_LENGTH: usize = 255;
 /// The maximum length of a group name, in bytes. The names of all groups must fit into one `ZooKeeper` response.
 pub const MAX_GROUP_LENGTH: usize = 1_024;
-/// The maximum length of a client id, in bytes. It leaves room for what the SDK appends to an instance's name.
+/// The maximum length of a client id, in bytes. It leaves room for what the SDK appends to an instance's
+/// name.
 pub const MAX_CLIENT_ID_LENGTH: usize = 1_024;
 
-/// Returns whether `ZooKeeper` accepts a character in the name of a node. It refuses surrogates, and with them
-/// every character beyond U+FFFF.
+/// Returns whether `ZooKeeper` accepts a character in the name of a node. It refuses surrogates, and with
+/// them every character beyond U+FFFF.
 pub fn fits_a_node(char: char) -> bool {
     !(char.is_control() || matches!(char, '/' | '\u{e000}'..='\u{f8ff}' | '\u{fff0}'..))
 }

@@ -1,7 +1,7 @@
 //! The local limits on the secrets that registry entries may use, and on the hosts that get them.
 //!
-//! An entry names both a secret and the address that it is sent to, and anyone may be able to write it. A list
-//! that is not set therefore allows nothing.
+//! An entry names both a secret and the address that it is sent to, and anyone may be able to write it. A
+//! list that is not set therefore allows nothing.
 
 mod hosts;
 mod refusal;
@@ -76,7 +76,8 @@ impl SecretPolicy {
         self.validate().is_ok().then_some(self)
     }
 
-    /// Checks that a client may be opened. The error has the lists that would allow it, and no secret. Blocks.
+    /// Checks that a client may be opened. The error has the lists that would allow it, and no secret.
+    /// Blocks.
     pub(crate) fn check(&self, client: &ClientProperties<'_>) -> Result<(), String> {
         if self.has_no_entries {
             return Ok(());

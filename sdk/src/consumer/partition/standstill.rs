@@ -50,7 +50,8 @@ impl PartitionState {
         )
     }
 
-    /// Describes what the partition's next message waits for. The text is published, so it has no handler's error.
+    /// Describes what the partition's next message waits for. The text is published, so it has no handler's
+    /// error.
     pub(crate) fn wait_reason(&self) -> String {
         let progress = self.assignment.as_ref().map(|assignment| assignment.progress());
         if let Some(failing) = progress.as_ref().and_then(|progress| progress.first_failing.as_ref()) {

@@ -138,14 +138,15 @@ impl Reporter {
         MemberHealth { status: name(health), cluster, partitions, problems, is_partial: false }.bounded()
     }
 
-    /// Logs the error of each message that a report names for the first time. The report sends operators to the
-    /// log, and the workers' warnings are throttled.
+    /// Logs the error of each message that a report names for the first time. The report sends operators to
+    /// the log, and the workers' warnings are throttled.
     fn log_withheld(&mut self, context: &SubscriptionContext, report: &MemberHealth) {
         let (group, topic) = (&context.group, context.view().topic.clone());
         self.logged.retain(|message| self.withheld.contains_key(message));
         for message @ (partition, offset) in report.problems.iter().filter_map(message_of) {
             if let Some(reason) = self.withheld.get(&message).filter(|_| self.logged.insert(message)) {
-                tracing::warn!(%group, %topic, partition, offset, reason, "the partition waits for a failing message");
+                tracing::warn!(%group, %topic, partition, offset, reason,
+                    "the partition waits for a failing message");
             }
         }
     }

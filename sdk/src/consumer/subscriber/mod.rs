@@ -162,9 +162,9 @@ impl Subscriber {
         self
     }
 
-    /// Publishes the errors of the handler and the callbacks in the registry, where `zmsctl group lag` shows them.
-    /// Everyone who can read the registry then sees whatever they quote of a message. Default: `false`, or
-    /// `ZMS_CONSUMER_PUBLISH_ERRORS`.
+    /// Publishes the errors of the handler and the callbacks in the registry, where `zmsctl group lag` shows
+    /// them. Everyone who can read the registry then sees whatever they quote of a message. Default: `false`,
+    /// or `ZMS_CONSUMER_PUBLISH_ERRORS`.
     #[must_use]
     pub fn publish_errors(mut self, enabled: bool) -> Self {
         self.options.publishes_errors = enabled;

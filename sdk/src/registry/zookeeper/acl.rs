@@ -35,12 +35,13 @@ impl NodeAcl {
     }
 
     /// Lets only operators change and add entries. This is the default with
-    /// [`ZooKeeperOptions::digest`](super::ZooKeeperOptions::digest) or [`sasl`](super::ZooKeeperOptions::sasl),
-    /// one of which it requires.
+    /// [`ZooKeeperOptions::digest`](super::ZooKeeperOptions::digest) or
+    /// [`sasl`](super::ZooKeeperOptions::sasl), one of which it requires.
     ///
-    /// In a registry that `zmsctl secure` has secured, a node gets that registry's two identities. Otherwise this
-    /// connection's identities get all permissions, and everyone else may read nodes and register as a client.
-    /// Under topics and groups in ZMS's format, they may also delete registrations, as ZMS's Java client must.
+    /// In a registry that `zmsctl secure` has secured, a node gets that registry's two identities. Otherwise
+    /// this connection's identities get all permissions, and everyone else may read nodes and register as a
+    /// client. Under topics and groups in ZMS's format, they may also delete registrations, as ZMS's Java
+    /// client must.
     pub fn guarded() -> Self {
         Self { entries: None }
     }

@@ -18,7 +18,8 @@ use crate::{
 
 /// `ZooKeeper` takes the session timeout as milliseconds in 31 bits.
 const MAX_SESSION_TIMEOUT: Duration = Duration::from_millis(i32::MAX as u64);
-/// Every path of a request starts with the chroot, and a server drops the connection at a request above 1 MiB.
+/// Every path of a request starts with the chroot, and a server drops the connection at a request above 1
+/// MiB.
 const MAX_CHROOT_BYTES: usize = 1024;
 
 /// Connection options for a [`ZooKeeper`](super::ZooKeeper) client. They are validated when the client starts and

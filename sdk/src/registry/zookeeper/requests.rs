@@ -252,8 +252,8 @@ impl RequestSender {
         self.create_ephemeral(path, data, Some(version)).await
     }
 
-    /// Creates a node that only this client's identity may change, if it has one. The same transaction deletes
-    /// the version `replaced` of the node.
+    /// Creates a node that only this client's identity may change, if it has one. The same transaction
+    /// deletes the version `replaced` of the node.
     async fn create_ephemeral(&self, path: &str, data: &[u8], replaced: Option<i32>) -> Result<(), Error> {
         let create = async |acl: Vec<Acl>| {
             let options = CreateMode::Ephemeral.with_acls(Acls::new(&acl));

@@ -10,7 +10,8 @@ use crate::{error::CommandError, output::print::note, text::plural};
 
 /// The number of lines to read ahead.
 const READ_AHEAD: usize = 64;
-/// A longer line waits until all earlier ones are taken, so that the lines that are read ahead fit into memory.
+/// A longer line waits until all earlier ones are taken, so that the lines that are read ahead fit into
+/// memory.
 const LONG_LINE_BYTES: usize = 1 << 20;
 /// Far above any broker's message size limit, so that the SDK reports an oversized message first.
 const MAX_LINE_BYTES: usize = 64 << 20;

@@ -28,8 +28,8 @@ const PIPELINED: usize = 32;
 /// A pass finds the nodes that were created during the one before it, and the last must find none.
 const PASSES: usize = 4;
 
-/// What [`ZooKeeper::secure`] does. An identity is `USER:PASSWORD` for digest authentication, where the password
-/// may be a reference, or a `USER` of SASL.
+/// What [`ZooKeeper::secure`] does. An identity is `USER:PASSWORD` for digest authentication, where the
+/// password may be a reference, or a `USER` of SASL.
 #[derive(Clone, Default)]
 pub struct SecureRequest {
     /// Those who change entries. Default: the registry's current operators, or else this connection.
@@ -73,9 +73,9 @@ pub struct SecureReport {
 }
 
 impl ZooKeeper {
-    /// Sets the ACL of every node, so that only operators change entries and only services register. New nodes
-    /// then get the same identities. An operator can repeat it, which keeps the rights that Java clients were
-    /// given.
+    /// Sets the ACL of every node, so that only operators change entries and only services register. New
+    /// nodes then get the same identities. An operator can repeat it, which keeps the rights that Java
+    /// clients were given.
     ///
     /// It opens a session of its own, which logs in with every password of the request.
     ///
@@ -122,8 +122,8 @@ impl ZooKeeper {
             let before = report.changed;
             walk.pass(Pass::Apply, &mut report).await?;
             if report.changed == before {
-                // A controller without the operators' identity would stay the leader, and fail nothing over. One
-                // that has it joins the election again.
+                // A controller without the operators' identity would stay the leader, and fail nothing over.
+                // One that has it joins the election again.
                 for path in report.excluded.iter().filter(|path| parent(path) == Some(CONTROLLERS)) {
                     self.unregister(path).await?;
                 }
@@ -205,7 +205,8 @@ impl Walk<'_> {
     async fn visit(&self, path: &str, pass: Pass) -> Result<Visited, Error> {
         let (acl, stat) = self.client.get_acl(path).await?;
         if stat.ephemeral_owner != 0 {
-            // No client makes an entry, a record or a directory ephemeral, so its owner could still change it.
+            // No client makes an entry, a record or a directory ephemeral, so its owner could still change
+            // it.
             if is_entry(path) || matches!(parent(path), Some(ROOT | MIGRATIONS)) {
                 return Ok(Visited::Foreign);
             }

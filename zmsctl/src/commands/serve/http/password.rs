@@ -23,7 +23,8 @@ use super::error;
 const MAX_BYTES: u64 = 4096;
 /// How long the password is used before its file is read again.
 const MAX_AGE: Duration = Duration::from_secs(1);
-/// A shorter password could be guessed. A longer one needs no delay, by which a stranger could slow the page down.
+/// A shorter password could be guessed. A longer one needs no delay, by which a stranger could slow the page
+/// down.
 const STRONG_CHARS: usize = 16;
 /// The time between a wrong guess at a short password and the next check, for any client.
 const GUESS_DELAY: Duration = Duration::from_secs(1);

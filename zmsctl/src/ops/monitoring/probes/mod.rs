@@ -176,7 +176,8 @@ impl Probes {
             ready = subscription.ready() => Ok(ready?),
             () = sleep(self.timeout) => {
                 let inspection = subscription.inspect();
-                let reason = escaped(inspection.failure.as_deref().unwrap_or("timed out waiting for an assignment"));
+                let failure = inspection.failure.as_deref();
+                let reason = escaped(failure.unwrap_or("timed out waiting for an assignment"));
                 let cluster = inspection.cluster;
                 Err(unfinished(format!("cannot join group {group} on cluster {cluster}: {reason}; nothing was sent")))
             }

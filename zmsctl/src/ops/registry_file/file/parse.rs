@@ -39,8 +39,8 @@ const PER_TOKEN: usize = 320;
 const PER_JSON_VALUE: usize = 640;
 
 impl RegistryFile {
-    /// Returns the faults that it finds, but only the first syntax error. With `is_limited`, it refuses a file
-    /// whose plan would need more than 1 GiB of memory.
+    /// Returns the faults that it finds, but only the first syntax error. With `is_limited`, it refuses a
+    /// file whose plan would need more than 1 GiB of memory.
     pub(crate) fn parse(data: &[u8], is_limited: bool) -> Result<Self, Vec<Fault>> {
         let refuse = |line, message: &str| vec![Fault { line, message: message.to_owned() }];
         let text = str::from_utf8(data).map_err(|error| {
