@@ -52,6 +52,7 @@ fn words(mut text: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {
         let ends: &[char] = match text {
             "" => return None,
             _ if text.starts_with("`zmsctl ") || text.starts_with("`export ") => &['`'],
+            _ if text.starts_with("(zmsctl ") => &[')'],
             _ if text.starts_with("zmsctl ") => &[',', ';'],
             _ => &[],
         };

@@ -187,4 +187,6 @@ fn apply_refuses_the_costliest_files_within_a_gibibyte() {
         let script = format!("ulimit -d 1048576; zmsctl apply '{}' --plan", file.path().display());
         assert_contains(&operator.paste(&script).expect(21).stdout, fault);
     }
+    let unlimited = operator.run(&["apply", file.path().to_str().unwrap(), "--plan", "--no-limit"]);
+    assert_contains(&unlimited.expect(21).stdout, "unknown key x");
 }

@@ -75,7 +75,7 @@ fn node<M>(
                 .means("clients treat the entry as missing until its data is written")
                 .action(format!(
                     "check again; if it stays empty, add it with `{}`",
-                    zmsctl!("{} add {} …", kind, name)
+                    zmsctl!("{} add {} --…", kind, name)
                 )),
         ),
         Some(Err(error)) => Some(unreadable(&subject, kind, name, error)),
@@ -85,7 +85,7 @@ fn node<M>(
 fn unreadable(subject: &str, kind: &str, name: &str, error: &MetaError) -> Finding {
     let fix = match error {
         MetaError::Invalid { field, .. } | MetaError::Missing { field, .. } if field != "schema" => {
-            format!("assign the field with `{}`", zmsctl!("{} set {} …", kind, name))
+            format!("assign the field with `{}`", zmsctl!("{} set {} --…", kind, name))
         }
         _ => "fix the node manually".to_owned(),
     };

@@ -50,7 +50,7 @@ impl RegistryFile {
         let mut parser = Parser { lines: Lines::of("", 1), faults: Vec::new() };
         let mut file = Self::default();
         let (mut first_line, mut is_empty, mut memory) = (1, true, 0);
-        for Part { text, tokens, is_cut } in parts::split(text.trim_start_matches('\u{feff}')) {
+        for Part { text, tokens, is_cut } in parts::split(text.trim_start_matches('\u{feff}'), is_limited) {
             let text = text.replace("\r\n", "\n");
             parser.lines = Lines::of(&text, first_line);
             first_line = parser.lines.at(text.len());
@@ -60,7 +60,7 @@ impl RegistryFile {
             if is_cut {
                 return Err(refuse(
                     first_line,
-                    "too much text follows the last table header such as [topics.NAME]",
+                    "too much text follows the last header such as [topics.NAME]; add --no-limit",
                 ));
             }
             let entries = root.get_ref().values().filter_map(|it| Some(it.get_ref().as_table()?.len()));

@@ -26,7 +26,8 @@ pub(super) struct Part<'a> {
     pub(super) is_cut: bool,
 }
 
-pub(super) fn split(text: &str) -> Vec<Part<'_>> {
+/// Without `is_limited`, a part may have any size.
+pub(super) fn split(text: &str, is_limited: bool) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     // The offset and the token's number, of the part's start and of the current line's.
     let (mut start, mut line) = ((0, 0), (0, 0));
@@ -37,14 +38,14 @@ pub(super) fn split(text: &str) -> Vec<Part<'_>> {
         let up_to_the_line =
             |is_cut| Part { text: &text[start.0..line.0], tokens: size(line).tokens, is_cut };
         count = number;
-        if size((token.span().end(), number)).exceeds(LARGEST) {
+        if is_limited && size((token.span().end(), number)).exceeds(LARGEST) {
             parts.push(up_to_the_line(true));
             return parts;
         }
         match token.kind() {
             TokenKind::Newline if depth == 0 => (line, keys) = ((token.span().end(), number + 1), None),
             TokenKind::LeftSquareBracket | TokenKind::LeftCurlyBracket => {
-                let is_header = depth == 0 && text[line.0..token.span().start()].trim_start().is_empty();
+                let is_header = depth == 0 && text[line.0..token.span().start()].trim_end().is_empty();
                 (depth, keys) = (depth + 1, is_header.then_some(1));
             }
             TokenKind::Dot => keys = keys.map(|keys| keys + 1),
@@ -71,7 +72,7 @@ mod tests {
     fn a_file_is_split_only_before_an_entry() {
         let entry = "[topics.'a.b']\nx = \"\"\"\n[in.text]\n\"\"\"\ny = [\n[1.5]\n]\n[topics.'a.b'.config]\n";
         let text = entry.repeat(20_000);
-        let parts = split(&text);
+        let parts = split(&text, true);
         assert!(parts.len() > 2 && parts.iter().all(|it| it.text.starts_with(entry) && !it.is_cut));
         assert_eq!(parts.iter().map(|it| it.text).collect::<String>(), text);
     }

@@ -95,6 +95,7 @@ impl<'a> Table<'a> {
             let (line, key) = (lines.at(key.span().start), format!("{prefix}{}", key.get_ref()));
             match value.get_ref() {
                 DeValue::Table(_) if key.len() > MAX_PREFIX_BYTES => {
+                    self.place.keys.insert(key.clone(), line);
                     self.fault(&key, "the dotted name is too long; put a name that contains dots in quotes");
                 }
                 DeValue::Table(inner) if !inner.is_empty() => self.collect(&format!("{key}."), inner, lines),
