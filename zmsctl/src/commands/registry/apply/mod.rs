@@ -59,6 +59,7 @@ Examples:
 ";
 
 #[derive(Debug, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of the command")]
 pub(crate) struct ApplyArgs {
     /// The TOML file, or - for standard input.
     file: PathBuf,
