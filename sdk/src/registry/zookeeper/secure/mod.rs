@@ -28,7 +28,7 @@ const PIPELINED: usize = 32;
 /// A pass finds the nodes that were created during the one before it, and the last must find none.
 const PASSES: usize = 4;
 
-/// What [`ZooKeeper::secure`] does. An identity is `USER:PASSWORD` for digest authentication, where the
+/// The options of [`ZooKeeper::secure`]. An identity is `USER:PASSWORD` for digest authentication, where the
 /// password may be a reference, or a `USER` of SASL.
 #[derive(Clone, Default)]
 pub struct SecureRequest {
