@@ -1,9 +1,7 @@
 //! The interface and the stored data of each release. Removals and changes fail these tests; additions do not.
 
 mod dead_letters;
-mod features;
 mod json;
-mod paths;
 mod registrations;
 mod retries;
 

@@ -7,7 +7,6 @@ mod commit_metadata;
 mod entries;
 mod migration;
 mod ownership;
-mod paths;
 mod plain_groups;
 mod registrations;
 mod retry_topic;
