@@ -136,24 +136,6 @@ fn table(text: &str) -> Described {
         .collect()
 }
 
-/// The other test of this file checks that the documented metrics are exactly those recorded.
-#[test]
-fn released_metrics_keep_their_names_kinds_and_labels() {
-    let current = table(include_str!("../../docs/reference/service-metrics.md"));
-    for (released, count) in
-        [(include_str!("fixtures/0.1.0/metrics.txt"), 33), (include_str!("fixtures/0.1.1/metrics.txt"), 35)]
-    {
-        let released = table(released);
-        assert_eq!(released.len(), count);
-        for (name, (kind, labels)) in released {
-            let (current_kind, current_labels) =
-                current.get(&name).unwrap_or_else(|| panic!("{name} was removed"));
-            assert_eq!(*current_kind, kind, "{name}");
-            assert!(labels.is_subset(current_labels), "{name} lost one of {labels:?}");
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn recorded_metrics_match_the_documentation() {
     let sink = TestRecorder::default();

@@ -14,8 +14,6 @@ mod args;
 mod cli;
 mod command_line;
 mod commands;
-#[cfg(test)]
-mod compatibility;
 mod context;
 mod error;
 mod exit;

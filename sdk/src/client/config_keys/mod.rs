@@ -141,6 +141,6 @@ impl ZmsBuilder {
 }
 
 #[cfg(test)]
-mod compatibility;
+mod stored_data;
 #[cfg(test)]
 mod tests;

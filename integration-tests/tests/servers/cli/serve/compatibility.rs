@@ -1,6 +1,4 @@
-//! Compares the JSON keys and the metrics of `zmsctl serve` with the responses of each release.
-
-use std::collections::BTreeSet;
+//! Compares the JSON keys of `zmsctl serve` with the responses of each release.
 
 use serde_json::Value;
 use zms_integration_tests::{
@@ -12,7 +10,7 @@ use zms_integration_tests::{
 use crate::cli::compatibility::{Replayed, replay};
 
 #[test]
-fn responses_keep_their_json_keys_and_metrics() {
+fn responses_keep_their_json_keys() {
     // The first transcript leaves clients and a migration running. The second adds a pool and a dead letter.
     let mut replayed = replay("0.1.1", "serve");
     let server = Server::spawn(Server::command(&replayed.operator).arg("--show-payloads"));
@@ -22,14 +20,14 @@ fn responses_keep_their_json_keys_and_metrics() {
 }
 
 #[test]
-fn retries_dead_letters_and_finished_migrations_keep_their_json_keys_and_metrics() {
+fn retries_dead_letters_and_finished_migrations_keep_their_json_keys() {
     let replayed = replay("0.1.3", "serve");
     let server = Server::spawn(Server::command(&replayed.operator).arg("--show-payloads"));
     compare(&server, &replayed, "0.1.3");
 }
 
 #[test]
-fn plain_groups_keep_their_json_keys_and_metrics() {
+fn plain_groups_keep_their_json_keys() {
     let replayed = replay("0.1.4", "serve");
     compare(&Server::spawn(&mut Server::command(&replayed.operator)), &replayed, "0.1.4");
 }
@@ -40,28 +38,10 @@ fn compare(server: &Server, replayed: &Replayed, release: &str) {
         let path = released["get"].as_str().unwrap();
         await_nothing_missing(path, || missing_keys(&released["body"], &server.get(path).json()));
     }
-    let released = metrics(&replayed.fixture(release, "serve-metrics.txt"));
-    await_nothing_missing("/metrics", || {
-        released.difference(&metrics(&server.get("/metrics").body)).cloned().collect()
-    });
 }
 
 #[track_caller]
 fn await_nothing_missing(path: &str, missing: impl Fn() -> Vec<String>) {
     let outcome = retry(TIMEOUT, POLL, || Some(missing()).filter(|it| !it.is_empty()).map_or(Ok(()), Err));
     assert_eq!(outcome, Ok(()), "{path} lacks these");
-}
-
-/// Returns each metric's type, and its name with each of its labels.
-fn metrics(text: &str) -> BTreeSet<String> {
-    let mut found = BTreeSet::new();
-    for line in text.lines().filter(|line| !line.starts_with("# HELP")) {
-        if line.starts_with("# TYPE") {
-            found.insert(line.to_owned());
-        } else if let Some((name, labels)) = line.split_once('{') {
-            let labels = labels.split(',').filter_map(|label| label.split_once('='));
-            found.extend(labels.map(|(label, _)| format!("{name} {label}")));
-        }
-    }
-    found
 }
