@@ -42,7 +42,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # The target `releases` builds earlier commits.
+          # The target `releases` builds the commit of the previous release.
           fetch-depth: 0
       - uses: ./.github/actions/prepare
       - run: >-

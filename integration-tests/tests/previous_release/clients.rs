@@ -81,20 +81,29 @@ pub(crate) struct Group {
 }
 
 impl Group {
-    /// Starts one member of each given release in a registered group.
-    pub(crate) fn start(deployment: &Deployment, name: &str, releases: &[Release]) -> Self {
+    /// Starts the first member of a registered group.
+    pub(crate) fn start(deployment: &Deployment, name: &str, release: Release) -> Self {
         let mut group = Self { name: deployment.expand(name), members: Vec::new(), outputs: Vec::new() };
-        for release in releases {
-            let output = NamedTempFile::new().unwrap();
-            let mut command = release.command(deployment, &format!("consume {name} -o json"));
-            group.members.push(Background::start(command.stdout(output.reopen().unwrap())));
-            group.outputs.push(output);
-        }
+        group.add_member(deployment, release);
         group
     }
 
-    /// Waits until every member owns a partition.
-    pub(crate) fn await_members(&self, deployment: &Deployment) {
+    /// Starts a member, and waits until it owns a partition.
+    pub(crate) fn add_member(&mut self, deployment: &Deployment, release: Release) {
+        let output = NamedTempFile::new().unwrap();
+        let mut command = release.command(deployment, &format!("consume {} -o json", self.name));
+        self.members.push(Background::start(command.stdout(output.reopen().unwrap())));
+        self.outputs.push(output);
+        self.await_members(deployment);
+    }
+
+    /// Stops the member that started first, and waits until it has left. What it has printed still counts.
+    pub(crate) fn stop_oldest_member(&mut self, deployment: &Deployment) {
+        self.members.remove(0).stop().expect(0);
+        self.await_members(deployment);
+    }
+
+    fn await_members(&self, deployment: &Deployment) {
         await_that("every member has a partition", || {
             let lag = Release::Current.done(deployment, &format!("group lag {} -o json", self.name)).json();
             let owners = lag.as_array().unwrap().iter().filter_map(|partition| partition["member"].as_str());

@@ -10,8 +10,6 @@ use zms_integration_tests::{
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Release {
-    /// The last release that neither stores retries in stages nor knows a group's own topics.
-    V0_1_2,
     Previous,
     Current,
 }
@@ -36,28 +34,14 @@ impl Release {
         self.start(deployment, line).wait().expect(0)
     }
 
-    /// Returns the path of a program of an earlier release.
-    pub(crate) fn installed(self, name: &str) -> PathBuf {
-        let variable = match self {
-            Self::V0_1_2 => "ZMS_RELEASE_0_1_2",
-            Self::Previous => "ZMS_PREVIOUS_RELEASE",
-            Self::Current => panic!("the current release is not installed"),
-        };
-        let directory = env::var_os(variable).unwrap_or_else(|| {
-            panic!(
-                "{variable} must name the directory that holds that release's programs; \
-                 `./dev test releases` builds them and sets the variable"
-            )
-        });
-        let program = PathBuf::from(directory).join(name);
-        assert!(program.is_file(), "{variable} is set, but {} is missing", program.display());
-        program
-    }
-
     fn program(self) -> PathBuf {
-        match self {
-            Self::Current => zmsctl().to_owned(),
-            Self::V0_1_2 | Self::Previous => self.installed("zmsctl"),
+        if self == Self::Current {
+            return zmsctl().to_owned();
         }
+        let directory = env::var_os("ZMS_PREVIOUS_RELEASE")
+            .expect("ZMS_PREVIOUS_RELEASE is set, as by `./dev test releases`, which builds that release");
+        let program = PathBuf::from(directory).join("zmsctl");
+        assert!(program.is_file(), "ZMS_PREVIOUS_RELEASE is set, but {} is missing", program.display());
+        program
     }
 }
