@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod buffer;
-mod compatibility;
 mod consumer;
 mod dead_letter;
 mod delay;
@@ -12,6 +11,7 @@ mod first_route;
 mod forwarding;
 mod handle;
 mod host;
+mod json_keys;
 mod lazy_topics;
 mod migration;
 mod panics;
@@ -25,5 +25,6 @@ mod settings;
 mod several_topics;
 mod shutdown;
 mod standby;
+mod stored_data;
 mod stress;
 mod unit_testing;

@@ -1,4 +1,4 @@
-//! The interface and the stored data of each release. A release wrote its own fixtures; never regenerate them.
+//! The stored data of each release. A release wrote its own fixtures; never regenerate them.
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper function fails the test")]
 

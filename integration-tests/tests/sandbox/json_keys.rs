@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
+    json_keys::missing_keys,
     sandbox::sandbox,
     wait::{TIMEOUT, eventually, eventually_within},
 };
@@ -18,12 +19,17 @@ use zms_sdk::{
     status::{Cause, Health, MigrationWait, PauseReason, PersistentFailureKind, State},
 };
 
-use super::{RELEASES, SINCE_0_1_1, json_keys::missing_keys};
+const RELEASES: &[&str] = &["0.1.0", "0.1.1"];
+const SINCE_0_1_1: &[&str] = RELEASES.split_at(1).1;
+
+fn fixture(release: &str, name: &str) -> Value {
+    std::fs::read_to_string(format!("tests/fixtures/{release}/{name}")).unwrap().parse().unwrap()
+}
 
 /// Waits until `current` returns every key of the sample `name` of each release.
 async fn assert_keys(releases: &[&str], name: &str, current: impl Fn() -> Value) {
     for release in releases {
-        let sample = super::fixture(release, &format!("{name}.json"));
+        let sample = fixture(release, &format!("{name}.json"));
         let mut reported = Vec::new();
         eventually_within(2 * TIMEOUT, &format!("{name} has the keys of {release}"), || {
             let missing = missing_keys(&sample, &current());
@@ -114,7 +120,7 @@ async fn the_stale_routes_of_health_keep_their_keys() {
     sandbox.registry().set("/zms/topic/orders", "{".into(), node.version).await.unwrap();
     eventually("the route is stale", || !zms.health().stale.is_empty()).await;
     for release in SINCE_0_1_1 {
-        let sample = super::fixture(release, "health-lists.json");
+        let sample = fixture(release, "health-lists.json");
         assert_eq!(missing_keys(&sample["stale"], &json!(zms.health())["stale"]), Vec::<String>::new());
     }
 }

@@ -3,12 +3,13 @@
 use zms_integration_tests::{recorder::Recorder, sandbox::sandbox, wait::TIMEOUT};
 use zms_sdk::{Message, Outcome};
 
-use super::RELEASES;
+const RELEASES: [&str; 2] = ["0.1.0", "0.1.1"];
 
 type HeaderList = Vec<(String, String)>;
 
 fn released(release: &str) -> HeaderList {
-    serde_json::from_value(super::fixture(release, "dead-letter-headers.json")).unwrap()
+    let text = std::fs::read_to_string(format!("tests/fixtures/{release}/dead-letter-headers.json")).unwrap();
+    serde_json::from_str(&text).unwrap()
 }
 
 /// Sends a message with `headers` to a handler that rejects it, and returns the headers of the dead letter
