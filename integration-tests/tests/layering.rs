@@ -56,7 +56,7 @@ const SDK: Rules = Rules {
 const CORE: Rules = Rules {
     layers: &[Layers {
         parent: "",
-        children: "compat verify placement routing migration consumer producer stats metadata backoff \
+        children: "verify placement routing migration consumer producer stats metadata backoff \
                    command text",
     }],
     restricted: &[],

@@ -119,13 +119,6 @@ pub use crate::{
     producer::{Producer, SendError, Sending},
     routing::ResolveError,
 };
-// Paths of version 0.1.0.
-#[doc(hidden)]
-pub use crate::{
-    migration as moves,
-    status::{Health, Status, SubscriptionHealth, UnusableTopic, ZmsHealth},
-};
-
 /// Compiles the Rust examples of the manual.
 #[cfg(all(doctest, feature = "testing"))]
 #[cfg_attr(feature = "signal", doc = include_str!("../../README.md"))]

@@ -7,7 +7,6 @@
 pub mod backoff;
 #[macro_use]
 pub mod command;
-mod compat;
 pub mod consumer;
 pub mod metadata;
 pub mod migration;
@@ -19,6 +18,3 @@ pub mod stats;
 #[doc(hidden)]
 pub mod text;
 pub mod verify;
-
-#[doc(hidden)]
-pub use compat::*;

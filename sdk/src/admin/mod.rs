@@ -69,10 +69,6 @@ pub use zms_core::metadata::{ConsumeFrom, JavaFault};
 use self::store::Store;
 use crate::registry::port::SharedRegistry;
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::GrayRelease as Gate;
-
 /// A handle for editing the registry. Clones share the connection.
 ///
 /// Dropping one of its futures does not cancel the request, so a write may still be applied.

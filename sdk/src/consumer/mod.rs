@@ -93,12 +93,4 @@ pub use self::{
 #[doc(hidden)]
 pub use self::worker::external::{ExternalWorker, Work};
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::{
-    DeadLetter as Letter, DeadLetterCallback as Buried, DeadLetterError as BuryError,
-    DeadLetterSink as DeadLetters, DrainLag as Behind, FailingRecord as Trouble, MigrationView as MoveView,
-    MigrationWait as MoveWait, PersistentFailureKind as LastingKind, SecondaryView as BesideView,
-};
-
 pub(crate) use self::handler::retry_policy::DEAD_LETTER_PREFIX;

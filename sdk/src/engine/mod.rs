@@ -11,7 +11,6 @@ pub(crate) mod admin_spec;
 mod block;
 mod capabilities;
 pub(crate) mod client_id;
-mod compat;
 mod consumer;
 pub(crate) mod controlled;
 mod copy;
@@ -37,8 +36,6 @@ pub(crate) mod trial;
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
 
 pub(crate) use self::block::{BlockRecords, OversizedBatch, PackedRecords, RecordBlock, StagedBlock};
-#[doc(hidden)]
-pub use self::compat::{moving, port};
 #[doc(hidden)]
 pub use self::ownership::{AssignmentFaults, OwnershipDeadline};
 pub(crate) use self::producer::Connections;

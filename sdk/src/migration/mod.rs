@@ -141,14 +141,3 @@ pub use self::{
     preflight::PlannedGroup,
     target::{CLUSTER_BOUND, classified_settings},
 };
-
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::{
-    AckStatus as Answer, AclGrant as Right, AclOperation as Operation, Blocker as Obstacle,
-    ClientRole as Role, CoordinatorConfig as Settings, GroupCutover as Followed, MigrationError as MoveError,
-    MigrationHandle as Run, MigrationOptions as MoveOptions, MigrationPlan as Survey,
-    MigrationProgress as Progress, Migrator as Moves, PastMigration as PastMove, SafetyOverrides as Permits,
-    TopicAccess as Access,
-    report::{MigrationOutcome as Ending, MigrationReport as Report},
-};

@@ -215,11 +215,6 @@ impl Sandbox {
         &self.migrator
     }
 
-    #[doc(hidden)] // The name of version 0.1.0.
-    pub fn moves(&self) -> &Migrator {
-        self.migrator()
-    }
-
     /// Switches a topic and then its groups to another cluster by editing the registry, without a
     /// [migration](Self::migrate).
     ///
@@ -242,11 +237,6 @@ impl Sandbox {
             }
         }
         Ok(())
-    }
-
-    #[doc(hidden)] // The name of version 0.1.0.
-    pub async fn move_topic(&self, topic: &str, to: &str) -> Result<(), SandboxError> {
-        self.switch_topic(topic, to).await
     }
 
     /// Connects a handle with its own registry session, like that of a separate process.

@@ -1,9 +1,5 @@
 //! Watermarks that decide when a partition is paused and resumed.
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::{Backpressure as Valve, Watermarks as Marks};
-
 /// A number of buffered messages and their size, or a limit on both.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Load {

@@ -53,7 +53,3 @@ pub use unknown_fields::{unknown_fields, with_unknown_fields};
 pub use warning::MetaWarning;
 
 pub(crate) use document::{Document, Key};
-
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::GrayRelease as Gate;

@@ -120,18 +120,6 @@ pub(crate) use coordinator::take_away;
 pub(crate) use coordinator::{Safeguard, without};
 pub(crate) use view::{names_no_clusters, not_understood};
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::{
-    AclGrant as Right, AclOperation as Operation, ActiveMigration as Moving, Blocker as Obstacle,
-    BrokerQuery as Fact, BrokerResponse as Answer, ClosedCluster as Closed, ClusterPlacement as Guest,
-    ConsumerParticipant as MemberPart, CoordinatorConfig as Settings, CutoverOffsets as Marks,
-    FinishedMigration as Past, GroupMembers as Members, GroupRecord as GroupPart, MigrationPlan as Survey,
-    MigrationRequest as Move, NodeState as Found, ObservedState as World, PastCutoverOffsets as PastMarks,
-    Placement as Standing, ProducerParticipant as ProducerPart, SafetyOverrides as Permits,
-    TaskOutcome as Ending, TopicAccess as Access, WriteState as Writes,
-};
-
 /// The migration record, under the name that routing uses.
 pub type MigrationRecord = Record;
 

@@ -236,10 +236,6 @@ fn upper_bound(bucket: usize) -> u64 {
     lower_bound(bucket) + ((1 << shift) - 1)
 }
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::{HistogramRecorder as Run, HistogramSnapshot as Counted};
-
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;

@@ -19,10 +19,6 @@ mod done_word;
 pub use context::{CommitContext, GroupStart, TopicId};
 pub use done_set::DoneSet;
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::CommitMetadata as Progress;
-
 /// The first word: the format's version.
 const VERSION: &str = "zms1";
 const START: &str = "start:";

@@ -88,10 +88,6 @@ pub struct WorkerHandle<T> {
     budget: usize,
 }
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::WorkerHandle as Seat;
-
 impl<T> WorkerHandle<T> {
     /// Returns the worker's index.
     pub fn index(&self) -> usize {

@@ -122,10 +122,6 @@ pub struct Oldest {
     pub delivered_at: u64,
 }
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::OffsetCommit as Mark;
-
 /// An offset and its metadata, ready to commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetCommit {
@@ -383,26 +379,6 @@ impl Tracker {
             self.done_in_window -= 1;
             self.window.pop_front();
         }
-    }
-}
-
-// Names of version 0.1.0.
-#[doc(hidden)]
-impl Tracker {
-    pub fn started_by(&mut self, tag: StartTag) {
-        self.set_start_tag(tag);
-    }
-
-    pub fn pass_to(&mut self, end: i64) {
-        self.advance_to(end);
-    }
-
-    pub fn committed_to(&mut self, commit: OffsetCommit) {
-        self.acknowledge(commit);
-    }
-
-    pub fn span(&self) -> usize {
-        self.window_len()
     }
 }
 

@@ -495,39 +495,3 @@ impl<W> PoolAccounting<W> {
         Rebalanced { grants: self.serve(), refused }
     }
 }
-
-// Names of version 0.1.0.
-#[doc(hidden)]
-impl<W> PoolAccounting<W> {
-    pub fn take(&mut self, key: TopicKey, bytes: usize) -> Result<Charge, TryAcquireError> {
-        self.acquire(key, bytes)
-    }
-
-    pub fn give_back(&mut self, charge: Charge) -> Vec<Grant<W>> {
-        self.release(charge)
-    }
-
-    pub fn open(&mut self) -> TopicKey {
-        self.open_topic()
-    }
-
-    pub fn house(&mut self, key: TopicKey, cluster: &ClusterName) -> Rebalanced<W> {
-        self.assign_cluster(key, cluster)
-    }
-
-    pub fn renew(&mut self, key: TopicKey) -> Vec<Grant<W>> {
-        self.reset_topic(key)
-    }
-
-    pub fn cause(&self, key: TopicKey, bytes: usize) -> Cause {
-        self.wait_cause(key, bytes)
-    }
-
-    pub fn level(&self) -> Level {
-        self.memory_level()
-    }
-
-    pub fn largest(&self) -> usize {
-        self.max_request_size()
-    }
-}

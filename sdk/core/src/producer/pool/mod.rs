@@ -34,10 +34,3 @@ pub use accounts::{Charge, ClusterUse, Level, TopicKey, Usage, WaiterId};
 pub use buffer_pool::{Acquisition, BufferPool, PendingAcquire};
 pub use error::{AcquireError, Bound, Cause, TryAcquireError};
 pub use shares::{Percent, Shares};
-
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::{
-    AcquireError as NoRoom, Acquisition as Answer, BufferPool as Pool, PendingAcquire as Waiting,
-    PoolAccounting as Ledger, Rebalanced as Outcome, Rejection as Refusal, TryAcquireError as Shortage,
-};

@@ -10,10 +10,6 @@ pub use distribution::{Distribution, Scale};
 pub use meter::Meter;
 pub use report::{ProducerTotals, ReportBuilder, ReportHeader, Reporter, Totals};
 
-// Names of version 0.1.0.
-#[doc(hidden)]
-pub use self::{ProducerTotals as Sends, ReportBuilder as Account, ReportHeader as Heading};
-
 /// The topic for producer statistics.
 pub const PRODUCERS: &str = "statistic_topic_producerinfo";
 /// The topic for consumer statistics.
