@@ -10,11 +10,9 @@ pub mod command;
 pub mod consumer;
 pub mod metadata;
 pub mod migration;
-#[doc(hidden)]
 pub mod placement;
 pub mod producer;
 pub mod routing;
 pub mod stats;
-#[doc(hidden)]
 pub mod text;
 pub mod verify;

@@ -4,9 +4,7 @@ pub mod assignor;
 pub mod backpressure;
 pub mod commit_metadata;
 pub mod gradient;
-#[doc(hidden)]
 pub mod member_health;
-#[doc(hidden)]
 pub mod prefetch;
 pub mod rate;
 pub mod retry_topic;

@@ -180,14 +180,12 @@ impl ClusterMeta {
 
     /// Returns how soon the brokers forget an idle producer, if the entry has that. An invalid value counts
     /// as zero, which is the safe choice.
-    #[doc(hidden)]
     pub fn producer_expiration(&self) -> Option<Duration> {
         let text = self.document.text(&PRODUCER_EXPIRATION).transpose()?;
         Some(Duration::from_millis(text.ok().and_then(|text| text.parse().ok()).unwrap_or(0)))
     }
 
     /// Sets [`producer_expiration`](Self::producer_expiration).
-    #[doc(hidden)]
     pub fn set_producer_expiration(&mut self, expiration: Option<Duration>) {
         let text = expiration.map(|it| it.as_millis().to_string());
         self.document.set_text(&PRODUCER_EXPIRATION, text.as_deref());
@@ -197,13 +195,11 @@ impl ClusterMeta {
     ///
     /// # Errors
     /// [`MetaError`] with the path and field.
-    #[doc(hidden)]
     pub fn pool_settings(&self) -> Result<PoolSettings, MetaError> {
         PoolSettings::read(&self.document)
     }
 
     /// Sets [`pool_settings`](Self::pool_settings).
-    #[doc(hidden)]
     pub fn set_pool_settings(&mut self, settings: &PoolSettings) {
         settings.write(&mut self.document);
     }

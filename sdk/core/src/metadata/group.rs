@@ -72,11 +72,9 @@ pub struct GroupMeta {
     pub consumer: BTreeMap<String, String>,
     /// The topic that holds the group's waiting retries. A group of the same name reads it. Routing does not
     /// depend on it, so an invalid value counts as none.
-    #[doc(hidden)]
     pub retry_topic: Option<TopicName>,
     /// The topic that takes the group's dead letters, unless a member's retry policy names another. An
     /// invalid value counts as none.
-    #[doc(hidden)]
     pub dead_letter_topic: Option<TopicName>,
     pub(super) list: Option<TopicList>,
     document: Document,
@@ -216,7 +214,6 @@ impl GroupMeta {
 
     /// Returns the retry topic and the dead-letter topic among the fields that version 0.1.2 exports as
     /// unknown.
-    #[doc(hidden)]
     pub fn links_of_fields(path: &str, fields: &str) -> [Option<TopicName>; 2] {
         let document = Document::parse(path, fields.as_bytes()).ok().flatten();
         [RETRY_TOPIC, DEAD_LETTER_TOPIC].map(|key| linked_topic(document.as_ref()?, &key))

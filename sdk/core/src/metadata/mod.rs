@@ -31,7 +31,6 @@ pub mod settings;
 mod tests;
 mod topic;
 mod unknown_fields;
-#[doc(hidden)]
 pub mod unregistered;
 mod warning;
 
@@ -43,12 +42,9 @@ pub use error::MetaError;
 pub use gray_release::GrayRelease;
 pub use group::GroupMeta;
 pub use java::JavaFault;
-#[doc(hidden)]
 pub use pool::PoolSettings;
-#[doc(hidden)]
 pub use repair::{PLACEHOLDER_NAMES, Repairable};
 pub use topic::{StatisticsLogger, TopicMeta};
-#[doc(hidden)]
 pub use unknown_fields::{unknown_fields, with_unknown_fields};
 pub use warning::MetaWarning;
 

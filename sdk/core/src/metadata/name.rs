@@ -171,7 +171,6 @@ name!(
 
 impl GroupName {
     /// Wraps a name that brokers have reported, for a request to them. It must not become part of a path.
-    #[doc(hidden)]
     pub fn of_brokers(name: &str) -> Self {
         Self(name.into())
     }

@@ -17,10 +17,8 @@ pub const CONTROLLERS: &str = "/zms/controller";
 /// The root of the backups of settings. ZMS neither writes nor lists it.
 pub const SETTINGS: &str = "/zms/settings";
 /// The parent of the clusters whose brokers do not number partitions. Each has a child for each topic.
-#[doc(hidden)]
 pub const LAYOUTS: &str = "/zms/layout";
 /// The parent of the registrations of clients whose topic or group has no entry.
-#[doc(hidden)]
 pub const UNLISTED: &str = "/zms/unlisted";
 
 /// Returns the path of a cluster.

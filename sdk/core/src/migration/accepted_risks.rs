@@ -41,13 +41,11 @@ impl Record {
     }
 
     /// Whether this migration was started because the topic is a retry or dead-letter topic of another one.
-    #[doc(hidden)]
     pub fn was_taken_along(&self) -> bool {
         self.others.get(TAKEN_ALONG).is_some_and(|id| id.as_str() == Some(&self.id))
     }
 
     /// Returns how long the source must have had no write before this migration closes it.
-    #[doc(hidden)]
     pub fn awaits_producers(&self) -> Option<Duration> {
         let field = self.others.get(AWAITS_PRODUCERS)?;
         let quiet_ms = field.get("quietMs")?.as_u64()?;
@@ -70,14 +68,12 @@ impl Write {
     }
 
     /// Marks the record that this write stores, for [`Record::was_taken_along`].
-    #[doc(hidden)]
     #[must_use]
     pub fn taken_along(self, topic: &TopicName) -> Self {
         self.with_field(topic, TAKEN_ALONG, |id| id.into())
     }
 
     /// Sets [`Record::awaits_producers`] in the record that this write stores.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaiting_producers(self, topic: &TopicName, period: Duration) -> Self {
         let quiet_ms = u64::try_from(period.as_millis()).unwrap_or(u64::MAX);

@@ -29,25 +29,21 @@ struct Attempts {
 
 impl Record {
     /// Returns the number of cutover attempts, which leaves out the rounds that were only readiness checks.
-    #[doc(hidden)]
     pub fn attempts(&self) -> u64 {
         self.round.saturating_sub(self.notes(&self.id).unpaused)
     }
 
     /// Returns whether the current round is a readiness check, in which no client has been paused.
-    #[doc(hidden)]
     pub fn is_checking(&self) -> bool {
         self.phase == Phase::Prepare && self.notes(&self.id).check == Some(self.round)
     }
 
     /// Returns the hold limit that the operator has set, in milliseconds, or 0 for the default.
-    #[doc(hidden)]
     pub fn requested_hold_limit_ms(&self) -> u64 {
         self.notes(&self.id).requested_limit_ms.unwrap_or(self.hold_limit_ms)
     }
 
     /// Returns the first few instances that have delayed the cutover of migration `id`.
-    #[doc(hidden)]
     pub fn delayed_by(&self, id: &str) -> Vec<String> {
         self.notes(id).delayed_by
     }

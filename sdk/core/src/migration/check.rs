@@ -93,19 +93,16 @@ impl Check {
 
     /// Creates the result for a read that has failed. It is unknown until
     /// [`require_read`](Self::require_read) makes it a block.
-    #[doc(hidden)]
     pub fn unread(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
         Self::unknown(name, detail, remedy).unless_accepted(Risk::Unchecked)
     }
 
     /// Returns whether this is the result of a read that has failed.
-    #[doc(hidden)]
     pub fn is_unread(&self) -> bool {
         self.risk == Some(Risk::Unchecked)
     }
 
     /// Turns the result of a failed read into a block.
-    #[doc(hidden)]
     pub fn require_read(&mut self) {
         if self.is_unread() {
             self.status = CheckStatus::Block;
@@ -113,7 +110,6 @@ impl Check {
     }
 
     /// Sets the [`limit`](Self::limit).
-    #[doc(hidden)]
     #[must_use]
     pub fn limited(self, limit: &'static str) -> Self {
         Self { limit: Some(limit), ..self }

@@ -93,7 +93,6 @@ impl Record {
     }
 
     /// Removes the barriers of a cluster on which the topic has been deleted.
-    #[doc(hidden)]
     pub fn forget_barriers(&mut self, cluster: &ClusterName) {
         let mut barriers = self.barriers();
         barriers.retain(|barrier| barrier.cluster != *cluster);

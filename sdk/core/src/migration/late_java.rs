@@ -10,7 +10,6 @@ use crate::metadata::{ChangeId, Format, name::TopicName, path};
 
 impl Record {
     /// Returns whether a migration is running, and has switched the topic's producers to its target.
-    #[doc(hidden)]
     pub fn is_after_cutover(&self) -> bool {
         match self.phase {
             Phase::Settle | Phase::Drain => true,
@@ -20,7 +19,6 @@ impl Record {
     }
 
     /// Returns the cutover's place in the registry's order, if a coordinator has stored it.
-    #[doc(hidden)]
     pub fn cutover_change(&self) -> Option<ChangeId> {
         self.fence_plan()?.cutover
     }
@@ -28,7 +26,6 @@ impl Record {
 
 impl ObservedState {
     /// Returns whether Java clients can read the entry of the topic or of one of its groups.
-    #[doc(hidden)]
     pub fn is_open_to_java(&self) -> bool {
         self.topic.as_ref().is_some_and(|entry| entry.value.format() == Format::Properties)
             || self.groups.values().any(|entry| entry.value.format() == Format::Properties)
@@ -36,7 +33,6 @@ impl ObservedState {
 
     /// Returns the write that stores unchanged each entry whose path `has_late_client`. Such a client has
     /// registered since the entry's last change. `cutover` is the cutover's place in the registry's order.
-    #[doc(hidden)]
     pub fn notice_for_java(
         &self,
         topic: &TopicName,

@@ -55,7 +55,6 @@ pub mod failover;
 mod group_record;
 mod growth;
 mod guard;
-#[doc(hidden)]
 pub mod hand_over;
 mod late_java;
 mod member;
@@ -68,7 +67,6 @@ mod phase;
 mod producer;
 mod record;
 pub mod registration;
-#[doc(hidden)]
 pub mod restore;
 mod rollback;
 mod view;
@@ -80,7 +78,6 @@ pub use self::group_record::{GroupKind, GroupRecord, GroupState};
 pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
 pub use acked_ranges::AckedRanges;
-#[doc(hidden)]
 pub use attempts::CHECK_PROTO;
 pub use barrier::{Barrier, ConsumerBarriers};
 pub use check::{Check, CheckStatus, Risk};
@@ -93,15 +90,12 @@ pub use coordinator::{
     ReplicationQuery, SafetyOverrides, Step, StoppedMigration, Task, TaskOutcome, TopicAccess, TopicFacts,
     Warning, WriteState,
 };
-#[doc(hidden)]
 pub use coordinator::{ClosingWaits, TimerReason};
-#[doc(hidden)]
 pub use deletion_lock::DeletionLock;
 pub use growth::{GROW_PROTO, GrowRequest, Growth};
 
 pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};
-#[doc(hidden)]
 pub use ownership::{CopyFacts, CopyNote, Owner};
 pub use phase::{Mode, Phase};
 pub use producer::{ProducerEffect, ProducerParticipant};

@@ -56,7 +56,6 @@ pub struct CopyFacts {
 
 impl Record {
     /// Returns the owner of the copy on `cluster`.
-    #[doc(hidden)]
     pub fn owner(&self, history: Option<&History>, cluster: &ClusterName, facts: &CopyFacts) -> Owner {
         let note = self.copy_note(cluster);
         let is_adopted =
@@ -82,7 +81,6 @@ impl Record {
     }
 
     /// Returns the topic id that the copy on `cluster` had when it was adopted.
-    #[doc(hidden)]
     pub fn adopted_id(&self, cluster: &ClusterName) -> Option<String> {
         match self.copy_note(cluster)? {
             CopyNote::Adopted(id) => id,
@@ -92,19 +90,16 @@ impl Record {
 
     /// Returns whether the copy on `cluster` was deleted. A migration by an earlier version may have left a
     /// new one since, which its fence then shows.
-    #[doc(hidden)]
     pub fn has_retired(&self, cluster: &ClusterName) -> bool {
         self.copy_note(cluster) == Some(CopyNote::Retired) && !self.has_fenced(cluster)
     }
 
     /// Returns how many copies on `cluster` were deleted, which tells its copies apart without topic ids.
-    #[doc(hidden)]
     pub fn retirements(&self, cluster: &ClusterName) -> i64 {
         self.others.get(RETIREMENTS).and_then(|all| all.get(cluster.as_str())?.as_i64()).unwrap_or(0)
     }
 
     /// Takes over the counts of `previous`, the record of a topic whose copies on `clusters` have been deleted.
-    #[doc(hidden)]
     pub fn succeed<'a>(&mut self, previous: &Self, clusters: impl IntoIterator<Item = &'a ClusterName>) {
         self.others.set(RETIREMENTS, previous.others.get(RETIREMENTS));
         clusters.into_iter().for_each(|cluster| self.count_retirement(cluster));
@@ -118,13 +113,12 @@ impl Record {
     }
 
     /// Returns the clusters that have a note.
-    #[doc(hidden)]
     pub fn noted_clusters(&self) -> Vec<ClusterName> {
         let notes = self.others.get(FIELD).and_then(|all| all.as_object().cloned()).unwrap_or_default();
         notes.keys().filter_map(|name| ClusterName::new(name).ok()).collect()
     }
 
-    #[doc(hidden)]
+    /// Returns the note about the copy on `cluster`, if it has one.
     pub fn copy_note(&self, cluster: &ClusterName) -> Option<CopyNote> {
         let notes = self.others.get(FIELD)?;
         let note = notes.get(cluster.as_str())?;
@@ -138,7 +132,7 @@ impl Record {
         }
     }
 
-    #[doc(hidden)]
+    /// Sets or removes the note about the copy on `cluster`, and counts a new retirement.
     pub fn set_copy_note(&mut self, cluster: &ClusterName, note: Option<&CopyNote>) {
         if note == Some(&CopyNote::Retired) && !self.has_retired(cluster) {
             self.count_retirement(cluster);

@@ -219,7 +219,6 @@ impl ProducerParticipant {
 
     /// Returns the round of a readiness check that `view` begins. Call it before [`adopt`](Self::adopt), and
     /// call [`answer_check`](Self::answer_check) once the sends that are in flight now have ended.
-    #[doc(hidden)]
     pub fn withhold_answer(&mut self, view: &TopicView) -> Option<Round> {
         let round = Round::of(&view.record.as_ref().filter(|record| record.value.is_checking())?.value);
         let is_new = self.record().is_none_or(|known| Round::of(&known.value) != round);
@@ -228,7 +227,6 @@ impl ProducerParticipant {
 
     /// Answers the readiness check of `round`. `age` is the age that the awaited sends have reached. Once an
     /// attempt has failed, the answer includes `ranges`, as in [`quiet_with`](Self::quiet_with).
-    #[doc(hidden)]
     pub fn answer_check(&mut self, round: &Round, age: Duration, ranges: AckedRanges) -> Vec<ProducerEffect> {
         self.withheld.take_if(|withheld| withheld == round);
         let has_failed = self.record().is_some_and(|record| record.value.attempts() > 0);
@@ -237,7 +235,6 @@ impl ProducerParticipant {
     }
 
     /// Replaces the delivery timeout, which the topic's settings in the registry can change.
-    #[doc(hidden)]
     pub fn set_delivery_timeout(&mut self, timeout: Duration) {
         self.delivery_timeout_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
     }

@@ -195,7 +195,6 @@ impl Record {
     }
 
     /// Returns the target of a forced migration that has cut over. It may wait for its source for any time.
-    #[doc(hidden)]
     pub fn failed_over_to(&self) -> Option<&ClusterName> {
         let is_waiting = self.mode == Mode::Forced && self.phase == Phase::Closing;
         self.to.as_ref().filter(|to| is_waiting && self.kept() == Some(to))

@@ -64,7 +64,6 @@ impl RegistrationName {
     }
 
     /// Describes the client of any child name for operators, as in `billing-7 at 10.1.1.1`.
-    #[doc(hidden)]
     pub fn describe(name: &str) -> String {
         let Self { ip, instance, .. } = Self::parse(name);
         if instance.is_empty() { ip } else { format!("{instance} at {ip}") }

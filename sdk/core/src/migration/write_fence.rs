@@ -231,12 +231,11 @@ pub struct PendingDeliveries {
 
 impl PendingDeliveries {
     /// Returns the key in [`retries`](Self::retries) for one retry queue of a group.
-    #[doc(hidden)]
     pub fn retry_key(group: &GroupName, queue: &str) -> String {
         format!("the retries of group {group}, in {queue}")
     }
 
-    #[doc(hidden)]
+    /// Returns whether a retry queue of `group` has messages left.
     pub fn has_retries_of(&self, group: &GroupName) -> bool {
         let prefix = Self::retry_key(group, "");
         self.retries.iter().any(|(key, left)| key.starts_with(&prefix) && !left.is_empty())
@@ -320,7 +319,6 @@ impl Record {
 
     /// Replaces a setting that reopening `cluster` would restore. Returns `false` if its fence does not use
     /// it.
-    #[doc(hidden)]
     pub fn save_fenced_setting(&mut self, cluster: &ClusterName, name: &str, value: Option<&str>) -> bool {
         let mut fence = self.write_fence(cluster);
         let is_limit_only = fence.is_none() && self.closed.previous.contains_key(cluster);

@@ -117,11 +117,9 @@ pub enum ClusterFault {
 pub const BROKER_KIND_PROPERTY: &str = "zms.broker.kind";
 
 /// The property that carries [`ClusterMeta::producer_expiration`] in the same way.
-#[doc(hidden)]
 pub const PRODUCER_EXPIRATION_PROPERTY: &str = "zms.producer.expiration.ms";
 
 /// The producer expiration that clients assume if the entry has none. Kafka's default is a day.
-#[doc(hidden)]
 pub const ASSUMED_PRODUCER_EXPIRATION: std::time::Duration = std::time::Duration::from_mins(20);
 
 /// Resolves the entry of a Kafka cluster; see [`resolve_cluster`].

@@ -35,7 +35,6 @@ pub struct Position {
 }
 
 /// The way in which a handled message departs from "once and in order".
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Anomaly {
     /// The same record was handled before.
@@ -117,7 +116,6 @@ impl Checker {
     }
 
     /// Returns the anomaly that [`handled`](Self::handled) would record. A fault campaign permits some of them.
-    #[doc(hidden)]
     pub fn anomaly_of(&self, stream: &Stream, number: u64, at: &Position) -> Option<Anomaly> {
         let state = self.streams.get(stream)?;
         if !state.handled.contains(number) {

@@ -71,19 +71,16 @@ impl StartTag {
 
     /// Returns the tag of a plain group's start offset. That stays valid after an abort, so it names no
     /// migration.
-    #[doc(hidden)]
     pub fn of_plain_group() -> Self {
         Self(PLAIN_START.to_owned())
     }
 
     /// Returns whether any release has given this tag to a plain group's start offset.
-    #[doc(hidden)]
     pub fn is_of_plain_group(&self) -> bool {
         [PLAIN_START, RELEASED_PLAIN_START].contains(&self.as_str())
     }
 
     /// Returns the tag in the metadata of a commit.
-    #[doc(hidden)]
     pub fn of_commit(offset: i64, metadata: &str) -> Option<Self> {
         if metadata == PLAIN_START {
             return Some(Self::of_plain_group());
@@ -92,7 +89,6 @@ impl StartTag {
     }
 
     /// Returns the metadata of a start offset with this tag.
-    #[doc(hidden)]
     pub fn to_metadata(&self) -> String {
         if self.0 == PLAIN_START { self.0.clone() } else { format!("{VERSION} {START}{}", self.0) }
     }
@@ -105,14 +101,12 @@ impl StartTag {
 
 impl CommitMetadata {
     /// Marks encoded metadata as this SDK's, even if it is empty, and as that of a reader without a registry.
-    #[doc(hidden)]
     pub fn marked(text: String, is_without_registry: bool) -> String {
         let text = if text.is_empty() { VERSION.to_owned() } else { text };
         if is_without_registry { format!("{text} {WITHOUT_REGISTRY}") } else { text }
     }
 
     /// Returns whether metadata has the [mark](Self::marked) of a reader without a registry.
-    #[doc(hidden)]
     pub fn is_without_registry(text: &str) -> bool {
         text.split_ascii_whitespace().any(|word| word == WITHOUT_REGISTRY)
     }

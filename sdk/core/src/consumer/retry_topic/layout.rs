@@ -18,7 +18,6 @@ const HANDLED_PARTITIONS: usize = PARTITIONS - WAITS_MS.len();
 const TOLERANCE_MS: u64 = 1000;
 
 /// The use of a retry topic's partitions.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Layout {
     /// The topic's partition count. With too few, retries wait until they are due, as in version 0.1.2.
@@ -26,7 +25,6 @@ pub struct Layout {
 }
 
 /// The times of a fetched record, in milliseconds since the Unix epoch.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RecordTimes {
     /// When the retry is due.
@@ -38,7 +36,6 @@ pub struct RecordTimes {
 }
 
 /// The next step for a record.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Step {
     /// The time of the step, in milliseconds since the Unix epoch.

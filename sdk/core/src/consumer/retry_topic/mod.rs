@@ -16,7 +16,6 @@ use crate::metadata::name::{GroupName, NameError, TopicName};
 const PREFIX: &str = "retry.";
 
 /// The header with the time of a retry's next attempt, as decimal milliseconds since the Unix epoch.
-#[doc(hidden)]
 pub const DUE_HEADER: &str = "__zms.retry.due";
 
 /// The longest delay of each partition in version 0.1.2, in seconds.
@@ -44,13 +43,11 @@ pub fn partition_for(delay: Duration) -> i32 {
 }
 
 /// Returns the group whose retry topic, or the reader of that topic, would be called `name`.
-#[doc(hidden)]
 pub fn group_of(name: &str) -> Option<GroupName> {
     GroupName::new(name.strip_prefix(PREFIX)?).ok()
 }
 
 /// Returns the number of partitions that `topic` needs, if it has the name of a retry topic.
-#[doc(hidden)]
 pub fn partitions_needed(topic: &TopicName) -> Option<usize> {
     topic.as_str().starts_with(PREFIX).then_some(PARTITIONS)
 }

@@ -6,7 +6,6 @@ use super::{LONGEST_DELAY, PARTITIONS};
 use crate::{command::Command, metadata::name::TopicName};
 
 /// A setting that does not suit a retry topic. Its text continues a sentence that begins with the topic.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SettingFault {
     /// `cleanup.policy` includes `compact`.
@@ -60,7 +59,6 @@ impl SettingFault {
 
 /// Checks a retry topic's partition count and its effective settings, which have Kafka's names. It does not
 /// judge a setting that is absent, so the caller must report one that it could not read.
-#[doc(hidden)]
 pub fn setting_faults(partitions: usize, settings: &BTreeMap<String, String>) -> Vec<SettingFault> {
     // A negative value means that there is no limit.
     let limit = |name: &str| settings.get(name)?.trim().parse::<u64>().ok();

@@ -50,7 +50,6 @@ pub trait Homed {
 
     /// Returns the source of a task without a home. The sources take turns, so that the tasks of one do not
     /// wait for the whole backlog of another.
-    #[doc(hidden)]
     fn source(&self) -> usize {
         0
     }
@@ -211,7 +210,6 @@ impl<T: Homed> RunQueue<T> {
 
     /// Sets the homes that are in use. A new one goes to a worker with the fewest, and keeps it until a
     /// resize.
-    #[doc(hidden)]
     pub fn place(&self, homes: &BTreeSet<usize>) {
         let state = &mut *lock(&self.state);
         if !state.closed {
@@ -220,21 +218,18 @@ impl<T: Homed> RunQueue<T> {
     }
 
     /// Returns the worker that runs the tasks of a home.
-    #[doc(hidden)]
     pub fn worker_of(&self, home: usize) -> usize {
         let state = lock(&self.state);
         state.placement.worker_of(home, state.workers.max(1))
     }
 
     /// Returns how many workers have no home although others have several.
-    #[doc(hidden)]
     pub fn avoidably_idle(&self) -> usize {
         let state = lock(&self.state);
         state.placement.avoidably_idle(state.workers)
     }
 
     /// Returns the workers that sleep because they have no task.
-    #[doc(hidden)]
     pub fn idle_workers(&self) -> BTreeSet<usize> {
         let state = lock(&self.state);
         state.idle.iter().copied().filter(|_| state.held_until.is_none()).collect()

@@ -9,7 +9,6 @@ use std::ops::Range;
 /// [`StartQuery::decide`](super::StartQuery::decide) then chooses the log start.
 ///
 /// Read the log end after the position. A running group may have committed beyond an older log end.
-#[doc(hidden)]
 pub fn unread_offsets(position: Option<i64>, log: Range<i64>) -> Range<i64> {
     position.filter(|offset| (log.start..=log.end).contains(offset)).unwrap_or(log.start)..log.end
 }

@@ -3,7 +3,6 @@
 //! Registry data is untrusted. An unlisted property is dropped with a reason instead of causing an error, so that one
 //! bad line cannot stop a working service. The list does not restrict a service's own configuration.
 
-#[doc(hidden)]
 pub mod alias;
 pub mod combination;
 pub mod value;
@@ -244,7 +243,6 @@ fn allowed(scope: Scope, name: &str) -> bool {
 }
 
 /// Returns every setting that is allowed in `scope`.
-#[doc(hidden)]
 pub fn names(scope: Scope) -> impl Iterator<Item = &'static str> {
     let (tuning, properties): (&[&str], _) = match scope {
         Scope::Cluster => (&[], CLUSTER),

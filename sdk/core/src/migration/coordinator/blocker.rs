@@ -332,17 +332,19 @@ pub enum Blocker {
         cluster: ClusterName,
     },
     /// The source stays open for producers that do not read the registry.
-    #[doc(hidden)]
     #[error(
         "cluster {cluster} stays open until it has had no write for {}; {}. Point its plain producers to {target}",
         short(*period),
         last_write(*quiet, *has_seen_write)
     )]
     AwaitingProducers {
+        /// The source cluster.
         cluster: ClusterName,
+        /// How long the source must have had no write.
         period: Duration,
         /// The time since the last write, or else since the coordinator's first reading.
         quiet: Duration,
+        /// Whether the coordinator has seen any write.
         has_seen_write: bool,
         /// The target's name, to which the driver adds the address.
         target: String,
@@ -561,7 +563,6 @@ pub enum Blocker {
 
 impl Blocker {
     /// Returns the registration name of the client that keeps a pause from beginning or succeeding.
-    #[doc(hidden)]
     pub fn awaited_client(&self) -> Option<&str> {
         match self {
             Self::ProducerNotReady { client }
@@ -715,7 +716,6 @@ pub enum Warning {
 
 impl Warning {
     /// Returns the warning about the clients that have delayed the migration of `record`, if any has.
-    #[doc(hidden)]
     pub fn of_delays(record: &Record) -> Option<Self> {
         let instances = record.delayed_by(&record.id);
         (!instances.is_empty()).then_some(Self::Delayed { instances })

@@ -148,13 +148,11 @@ impl Coordinator {
     }
 
     /// Adds a group to those of [`without_offsets`](Self::without_offsets).
-    #[doc(hidden)]
     pub fn leave_without_offsets(&mut self, group: GroupName) {
         self.without_offsets.push(group);
     }
 
     /// Adds a group to [`SafetyOverrides::skip`].
-    #[doc(hidden)]
     pub fn skip_group(&mut self, group: GroupName) {
         self.overrides.skip.push(group);
     }

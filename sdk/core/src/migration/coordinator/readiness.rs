@@ -63,14 +63,12 @@ impl ReadinessCheck {
 
 impl Coordinator {
     /// Reports that the driver is about to write the record that begins a readiness check.
-    #[doc(hidden)]
     pub fn check_begins(&mut self, now: Duration) {
         self.memory.readiness.check.iter_mut().for_each(|check| check.began = now);
     }
 
     /// Reports that the driver is about to write `record`, which pauses clients. Returns the time that they
     /// have to acknowledge it.
-    #[doc(hidden)]
     pub fn pause_begins(&mut self, record: &Record, now: Duration) -> Duration {
         self.memory.pause_written = Some((record.round, now));
         self.memory.readiness.limit
@@ -78,7 +76,6 @@ impl Coordinator {
 
     /// Returns the time until the answers to a readiness check are late. The driver reads the state again
     /// then.
-    #[doc(hidden)]
     pub fn check_ends_in(&self, now: Duration) -> Option<Duration> {
         let ReadinessMemory { check, limit, .. } = &self.memory.readiness;
         let check = check.as_ref().filter(|check| check.completed_at.is_none())?;

@@ -50,7 +50,6 @@ impl ObservedState {
 
     /// Returns the queries that a migration in `mode` would wait for if they failed. For a forced migration,
     /// these are the ones until all clients use the target.
-    #[doc(hidden)]
     pub fn required_queries(&self, from: &ClusterName, to: &ClusterName, mode: &Mode) -> Vec<BrokerQuery> {
         if mode.is_grow() {
             return growth_queries(from);

@@ -24,7 +24,6 @@ pub(super) type TimeOffsets = BTreeMap<(i64, usize), i64>;
 
 impl PartitionEnds {
     /// Returns the [`unread_offsets`] of this partition.
-    #[doc(hidden)]
     pub fn unread(&self, position: Option<i64>) -> Range<i64> {
         unread_offsets(position, self.start..self.high)
     }

@@ -110,7 +110,6 @@ pub enum Obstacle {
     /// A check of the standby or of the dead-letter topics has failed, for this reason.
     NotReady(String),
     /// No majority of the producers could confirm an outage.
-    #[doc(hidden)]
     FewReports(Reporting),
     /// No controller acts.
     NoLeader,

@@ -18,7 +18,6 @@ pub use self::{
 };
 
 // For the SDK's controller and clients.
-#[doc(hidden)]
 pub use self::{
     access::StandbyAccess,
     readiness::{Leader, Readiness, Reporting, StandbyCheck, assess},

@@ -204,7 +204,6 @@ impl Votes {
 
     /// Counts the reports about `cluster`. If it `responds` to the controller, a producer counts by its sends,
     /// and one that sends nothing does not count.
-    #[doc(hidden)]
     pub fn on_outage(cluster: &ClusterName, responds: bool, reports: &[ClientReport]) -> Self {
         let vote = |report: &ClientReport| {
             let probe = report.about(cluster)?.clone();

@@ -20,9 +20,11 @@ const KNOWN: &[&str] = &["schema", "cluster", "before", "after", "groups"];
 /// accept those only once the partitions exist, so a command can die in between.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewPartitions {
+    /// The cluster on which the topic grows.
     pub cluster: ClusterName,
     /// The partition count before the growth.
     pub before: usize,
+    /// The partition count after the growth.
     pub after: usize,
     /// Only a group from before the growth needs every record of the new partitions.
     pub groups: BTreeSet<String>,
@@ -33,10 +35,12 @@ impl NewPartitions {
     /// The name of the node.
     pub const NODE: &str = "new-partitions";
 
+    /// Creates the node of a growth from `before` to `after` partitions.
     pub fn new(cluster: ClusterName, before: usize, after: usize, groups: BTreeSet<String>) -> Self {
         Self { cluster, before, after, groups, others: OtherFields::default() }
     }
 
+    /// Returns the path of a topic's node.
     pub fn path(topic: &TopicName) -> String {
         format!("{}/{}", path::migration(topic), Self::NODE)
     }

@@ -16,8 +16,11 @@ const ACTIVITY_NOTES: u64 = 100;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct CopyState {
+    /// The group's commit in each partition.
     pub commits: Vec<Option<Commit>>,
+    /// The offsets that each partition holds.
     pub logs: Vec<PartitionEnds>,
+    /// The group has a running member here.
     pub has_members: bool,
     /// A group of this name uses topics here that the remembered group is not known to use.
     pub has_other_topics: bool,
@@ -58,6 +61,7 @@ pub enum Start {
 /// Whether a group still needs the records on one cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Backlog {
+    /// The group has unread records here, or may still get some.
     Open,
     /// The topic has left, and the group has read every record.
     Read,
@@ -68,10 +72,13 @@ pub enum Backlog {
 /// Everything that is remembered about a group on one cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Position {
+    /// The cluster that holds this copy of the topic.
     pub cluster: ClusterName,
     /// The first unread offset of each partition. A partition without one is unread from its log start.
     pub next: Vec<i64>,
+    /// What is known about the offsets at which the group starts here.
     pub start: Start,
+    /// Whether the group still needs the records here.
     pub backlog: Backlog,
     /// The time from which the topic has had unread records here, in Unix milliseconds.
     pub since_ms: u64,

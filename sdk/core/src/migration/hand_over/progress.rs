@@ -10,25 +10,30 @@ pub enum Progress {
     Reading(u64),
     /// It has finished its cluster, and has start offsets on this one.
     Ready(ClusterName),
+    /// It reads the topic's current cluster, and has missed nothing.
     Moved,
     /// It has moved on from this cluster, or passed it, and left this many offsets unread.
     Missed(ClusterName, u64),
     /// Retention has deleted this many offsets before it has read them.
     Expired(u64),
+    /// The facts about this cluster do not show where it is.
     Unknown(ClusterName, Uncertainty),
 }
 
 /// The reason why a group's progress on a cluster is unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Uncertainty {
+    /// The brokers could not be read, for this reason.
     Unreadable(String),
     /// Its commits have expired, or were deleted.
     LostCommits,
     /// It has left a cluster that may still get records for it.
     NotFinal,
+    /// It has no start offsets on the cluster.
     NoStartOffsets,
     /// It never commits, and start offsets would hide records from it.
     NeverCommits,
+    /// The topic has changed its cluster without a migration.
     ManualSwitch,
     /// It has run without start offsets.
     Bypassed,

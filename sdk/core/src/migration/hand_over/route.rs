@@ -8,11 +8,15 @@ use crate::{
 /// A migration's arrival on its target.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Arrival {
+    /// The id of the migration.
     pub id: String,
+    /// The source cluster.
     pub from: ClusterName,
+    /// The target cluster.
     pub to: ClusterName,
     /// The first offsets of the records that are new on the target.
     pub start: Vec<i64>,
+    /// Whether the migration has copied the source's records to the target.
     pub has_history_copy: bool,
     /// The source's offsets up to which that copy is complete. Empty if they are not known.
     pub copied_to: Vec<i64>,

@@ -33,6 +33,7 @@ pub struct ShareGroup {
 /// A copy that a share group has yet to read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Stay {
+    /// The cluster that holds the copy.
     pub cluster: ClusterName,
     /// The first offsets to read, or `None` if the group's own position applies. A partition without an
     /// offset is read from its start.

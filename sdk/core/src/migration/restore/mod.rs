@@ -30,7 +30,6 @@ const REPAIRED_AT: &str = "repairedAt";
 
 impl Record {
     /// Returns when a repair has last confirmed the topic's cluster, in Unix milliseconds, or 0.
-    #[doc(hidden)]
     pub fn repaired_at_ms(&self) -> u64 {
         self.others.get(REPAIRED_AT).and_then(|at| at.as_u64()).unwrap_or(0)
     }
@@ -39,7 +38,6 @@ impl Record {
     ///
     /// Versions and transaction ids start again in a rebuilt registry, so only the operators' clocks can
     /// order the records of two registries. Such events are minutes or days apart.
-    #[doc(hidden)]
     pub fn last_event_ms(&self) -> u64 {
         let migrations = self.past.iter().map(|past| past.ended_at_ms);
         let increases = self.barriers().into_iter().map(|barrier| barrier.ended_at_ms);
@@ -48,7 +46,6 @@ impl Record {
 
     /// Returns whether a migration has taken the topic from `cluster`, with or without a fence, and none has
     /// brought it back.
-    #[doc(hidden)]
     pub fn has_left(&self, history: &History, cluster: &ClusterName) -> bool {
         let mut moves = history.moves.iter().filter(|it| it.from != it.to && !self.was_aborted(&it.id));
         let last = moves.rfind(|it| it.from == *cluster || it.to == *cluster);

@@ -47,7 +47,6 @@ impl ClientTarget {
     /// The coordinator switches a group that has never run without waiting for the records that `consumeFrom`
     /// passes over. If the group then read them from the source, it would handle them after the target's. A
     /// forced migration may not have read the group's offsets, so it does not show that the group is new.
-    #[doc(hidden)]
     pub fn starts_as_new_group(&self) -> bool {
         let Some(migration) = self.route.moving.as_ref().filter(|_| is_migrating(&self.route)) else {
             return false;
