@@ -69,7 +69,6 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.group }} has a backlog, and its rate is unknown."
-      # Members of version 0.1.2 can run a retry late by up to its delay. Raise the threshold for those.
       - alert: ZmsRetriesOverdue
         expr: >-
           max by (group) (zmsctl_group_retry_overdue_seconds) > 600
