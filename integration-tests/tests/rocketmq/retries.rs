@@ -74,11 +74,10 @@ fn calls(log: &Path) -> BTreeMap<(usize, u32), u128> {
     calls
 }
 
+/// Only a retry topic that the group's entry names follows a migration.
 fn add_retry_topic(site: &Site) -> String {
-    let retries = format!("retry.{}", site.name);
-    site.create(&retries, 18);
-    site.operator.done(&["group", "add", &retries, "--topic", &retries]);
-    retries
+    site.operator.done(&["group", "set", &site.name, "--retries", "--wait", "60s"]);
+    format!("retry.{}", site.name)
 }
 
 /// Starts a member that retries each message once, after the delay for its number, and records the retry.

@@ -1,4 +1,7 @@
 //! Finds the retry topic and the dead-letter topics of a group.
+//!
+//! Only those that the group's entry names follow a migration. A service can also choose them in its retry
+//! policy, so the commands that count, protect or report failed messages need the others too.
 
 use zms_core::{
     consumer::retry_topic,
@@ -27,21 +30,13 @@ pub struct GroupLinks {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Link {
-    /// The topic. It need not be registered, unless the source is [`LinkSource::Name`].
+    /// The topic. It need not be registered, unless it was found by its name.
     pub topic: TopicName,
-    /// The evidence that it belongs to the group.
-    pub source: LinkSource,
-}
-
-/// The evidence for a [`Link`]. Before version 0.1.3, no entry named these topics.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LinkSource {
-    /// The group's entry names the topic.
-    Entry,
-    /// A running member names it in its registration.
-    Member,
-    /// It is registered under the default name. An application may use the name of a retry topic itself.
-    Name,
+    /// Whether the group's entry names the topic.
+    pub is_in_entry: bool,
+    /// Whether the entry or a running member names the topic. Otherwise it only has the default name, which an
+    /// application may use for a topic of its own.
+    pub is_confirmed: bool,
 }
 
 impl Admin {
@@ -51,21 +46,23 @@ impl Admin {
     /// [`AdminError::Missing`] if the group does not exist; [`AdminError::Registry`].
     #[doc(hidden)]
     pub async fn group_links(&self, name: &GroupName, group: &GroupMeta) -> Result<GroupLinks, AdminError> {
-        let from = |source| move |topic| Link { topic, source };
+        let of_entry = |topic| Link { topic, is_in_entry: true, is_confirmed: true };
+        let of_member = |topic| Link { topic, is_in_entry: false, is_confirmed: true };
+        let by_name = |topic| Link { topic, is_in_entry: false, is_confirmed: false };
         let mut links = GroupLinks {
-            retries: group.retry_topic.clone().map(from(LinkSource::Entry)),
-            dead_letters: Vec::from_iter(group.dead_letter_topic.clone().map(from(LinkSource::Entry))),
+            retries: group.retry_topic.clone().map(of_entry),
+            dead_letters: Vec::from_iter(group.dead_letter_topic.clone().map(of_entry)),
         };
         for data in self.members(name).await?.into_iter().filter_map(|member| member.data) {
             let report = ClientReport::parse(data.to_string().as_bytes());
-            links.retries = links.retries.or(report.retry_topic.map(from(LinkSource::Member)));
-            links.add_dead_letters(report.dead_letter_topic.map(from(LinkSource::Member)));
+            links.retries = links.retries.or(report.retry_topic.map(of_member));
+            links.add_dead_letters(report.dead_letter_topic.map(of_member));
         }
         if links.retries.is_none() {
-            links.retries = self.default_retry_topic(name).await?.map(from(LinkSource::Name));
+            links.retries = self.default_retry_topic(name).await?.map(by_name);
         }
         if group.dead_letter_topic.is_none() {
-            links.add_dead_letters(self.default_dead_letter_topic(name).await?.map(from(LinkSource::Name)));
+            links.add_dead_letters(self.default_dead_letter_topic(name).await?.map(by_name));
         }
         Ok(links)
     }

@@ -51,7 +51,7 @@ pub use cluster::shown_properties;
 pub use entry_name::EntryName;
 pub use error::AdminError;
 #[doc(hidden)]
-pub use group_links::{GroupLinks, Link, LinkSource};
+pub use group_links::{GroupLinks, Link};
 #[doc(hidden)]
 pub use membership::absent_consumers;
 #[doc(hidden)]

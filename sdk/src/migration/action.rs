@@ -110,7 +110,6 @@ impl Migrator {
     ) -> Result<MigrationReport, MigrationError> {
         let mut joined = self.preflight_of_join(topic, options).await;
         if joined.is_none() {
-            let options = &self.copying_letters(topic, options, &batch).await?;
             let request = options.to_request();
             let id = request.id.clone();
             let coordinator = self
@@ -170,30 +169,6 @@ impl Migrator {
         let mut preflight = Preflight { mode: Some(record.mode), ..Preflight::default() };
         preflight.push(check, options);
         Some(preflight)
-    }
-
-    /// Adds a history copy to the options of a dead-letter topic that is taken along, if its checks pass. A
-    /// program that moves the topics one by one may ask for that copy next, when it would be too late.
-    pub(super) async fn copying_letters(
-        &self,
-        topic: &TopicName,
-        options: &MigrationOptions,
-        batch: &DrainCache,
-    ) -> Result<MigrationOptions, MigrationError> {
-        if options.is_taken_along
-            && options.copies_letters
-            && !options.copies_history
-            && options.mode != Mode::Forced
-            && let Some(entry) = self.reader().read(topic).await?.topic
-            && self.may_have_records(topic, &entry.value.cluster).await
-        {
-            let mode = if options.mode == Mode::Fast { Mode::Ordered } else { options.mode.clone() };
-            let copying = options.clone().mode(mode).copy_history();
-            if Box::pin(self.preflight_in(topic, &copying, batch)).await?.can_begin() {
-                return Ok(copying);
-            }
-        }
-        Ok(options.clone())
     }
 
     async fn may_have_records(&self, topic: &TopicName, cluster: &ClusterName) -> bool {

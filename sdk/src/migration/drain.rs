@@ -19,14 +19,12 @@ use zms_core::{
 use super::{
     action::Action,
     error::MigrationError,
-    failure_topics::{self, Stage},
+    failure_topics::{self, Stage, obstacle},
     migrator::Migrator,
     options::MigrationOptions,
     preflight::{DrainCache, Preflight, preflight_linked},
     progress::MigrationProgress,
-    scheduler::{
-        CONCURRENCY, ClusterDrain, DrainProgress, Job, TopicDrain, TopicState, held_by, was_left_behind,
-    },
+    scheduler::{CONCURRENCY, ClusterDrain, DrainProgress, Job, TopicDrain, TopicState, held_by},
 };
 use crate::admin::{Admin, AdminError, Entry, TopicMeta};
 
@@ -103,16 +101,17 @@ impl ClusterDrain {
     pub(super) fn begin(migrator: &Migrator, from: Selection, options: DrainOptions) -> Self {
         Self::spawn(migrator, options.concurrency, |mut scheduler| async move {
             let each = &options.each;
-            let Work { jobs, batch, arrived } = Work::read(&scheduler.migrator, &from, each).await?;
+            let Work { mut jobs, batch, arrived, mut refused } =
+                Work::read(&scheduler.migrator, &from, each).await?;
+            for job in &mut jobs {
+                if let Some(blockers) = refused.remove(&job.topic) {
+                    job.action = Err(MigrationError::Refused(blockers));
+                }
+            }
             for job in jobs.iter().filter(|job| matches!(job.action, Ok(Action::Resume(..)))) {
                 scheduler.migrator.update_wait(&job.topic, each).await?;
             }
-            let optional: Vec<_> =
-                jobs.iter().filter(|job| job.is_optional()).map(|job| job.topic.clone()).collect();
             scheduler.run(jobs, batch).await;
-            scheduler.progress.send_modify(|progress| {
-                progress.topics.retain(|it| !optional.contains(&it.topic) || !was_left_behind(&it.state));
-            });
             if scheduler.is_stopping() {
                 return Ok(());
             }
@@ -128,6 +127,8 @@ struct Work {
     batch: DrainCache,
     /// The retry and dead-letter topics that are on the target already.
     arrived: Vec<TopicName>,
+    /// The retry and dead-letter topics that keep their parents from starting, with the reasons.
+    refused: BTreeMap<TopicName, Vec<Blocker>>,
 }
 
 impl Work {
@@ -138,7 +139,7 @@ impl Work {
     ) -> Result<Self, MigrationError> {
         let jobs = jobs_of(migrator, from, each).await?;
         let batch = DrainCache::of(jobs.iter().map(|job| &job.topic));
-        let mut work = Self { jobs, batch, arrived: Vec::new() };
+        let mut work = Self { jobs, batch, arrived: Vec::new(), refused: BTreeMap::new() };
         match from {
             Selection::Topics(named) => work.take_along(migrator, named, each).await?,
             Selection::Cluster(_) => work.order(migrator, from, each).await?,
@@ -157,7 +158,44 @@ impl Work {
                 work.batch.set_options(&job.topic, options);
             }
         }
+        Box::pin(work.check_followers(migrator)).await?;
         Ok(work)
+    }
+
+    /// Checks the retry and dead-letter topics in advance, and gives the parents of those that fail an
+    /// obstacle. They start only at the cutover of their parents, when it is too late to keep those.
+    async fn check_followers(&mut self, migrator: &Migrator) -> Result<(), MigrationError> {
+        let can_be_held =
+            |job: &&Job| matches!(&job.action, Ok(Action::Start(it)) if it.waits_for_followers());
+        let parents: BTreeSet<_> = self.jobs.iter().filter(can_be_held).map(|job| &job.topic).collect();
+        let followers: Vec<_> = self
+            .jobs
+            .iter()
+            .filter(|job| job.parents.iter().any(|parent| parents.contains(parent)))
+            .collect();
+        // The batch remembers the results of linked topics, and these results lack the obstacles.
+        let batch = self.batch.without_results();
+        let plans: Vec<_> = followers.iter().map(|job| plan_job(migrator, job, &batch)).collect();
+        let plans: Vec<_> = stream::iter(plans).buffered(CONCURRENCY).try_collect().await?;
+        let refusals = plans.into_iter().map(|(plan, _)| (plan.topic, plan.survey.refusals));
+        self.refused = refusals.filter(|(_, refusals)| !refusals.is_empty()).collect();
+
+        // A parent that is held may itself be the dead-letter topic of another.
+        let mut pending: Vec<_> = self.refused.keys().collect();
+        let mut blocked_of = BTreeMap::<&TopicName, BTreeSet<&TopicName>>::new();
+        while let Some(blocked) = pending.pop() {
+            let of_blocked =
+                followers.iter().filter(|job| job.topic == *blocked).flat_map(|job| &job.parents);
+            for parent in of_blocked.filter(|parent| parents.contains(parent)) {
+                if blocked_of.entry(parent).or_default().insert(blocked) {
+                    pending.push(parent);
+                }
+            }
+        }
+        for (parent, blocked) in blocked_of {
+            self.batch.obstacles.extend(obstacle(blocked).map(|check| (parent.clone(), check)));
+        }
+        Ok(())
     }
 
     /// Adds the retry and dead-letter topics of `parents` that have no job yet.
@@ -191,7 +229,7 @@ impl Work {
         let places: BTreeMap<_, _> = self.jobs.iter().map(|job| job.topic.clone()).zip(0_usize..).collect();
         for (parent, topics) in found.into_iter().enumerate() {
             let parent = self.jobs[parent].topic.clone();
-            for topic in topics.iter().filter(|topic| topic.is_taken_along()) {
+            for topic in topics.iter().filter(|topic| topic.is_in_entry) {
                 let Some(&place) = places.get(&topic.name) else { continue };
                 // Two groups may send their failures to each other's topics.
                 let is_cycle = self.waits_for(&places, &parent, &topic.name);
@@ -200,8 +238,7 @@ impl Work {
                     && options.to == from.options_for(&parent, each).to
                     && !is_cycle
                 {
-                    **options = topic.options(options).leaving_letters();
-                    options.is_optional = false;
+                    **options = topic.options(options);
                     job.parents.push(parent.clone());
                 }
             }
@@ -266,8 +303,6 @@ pub(super) async fn plan(
             }
         }
     }
-    let is_optional = |topic: &TopicName| jobs.iter().any(|job| job.is_optional() && job.topic == *topic);
-    plans.retain(|(plan, preflight)| preflight.can_begin() || !is_optional(&plan.topic));
     // A planner gets only the topics that it has named.
     plans.retain(|(plan, _)| matches!(from, Selection::Topics(_)) || batch.contains(&plan.topic));
     Ok(plans)
@@ -285,8 +320,7 @@ pub(super) async fn plan_job(
             if let Some((preflight, _)) = preflight_linked(migrator, topic, options, batch).await? {
                 preflight
             } else {
-                let options = migrator.copying_letters(topic, options, batch).await?;
-                Box::pin(migrator.preflight_in(topic, &options, batch)).await?
+                Box::pin(migrator.preflight_in(topic, options, batch)).await?
             }
         }
         Ok(_) => {

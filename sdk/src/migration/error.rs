@@ -14,7 +14,8 @@ use crate::registry::port::RegistryError;
 #[non_exhaustive]
 pub enum MigrationError {
     /// The migration cannot start or continue, with all reasons found. Nothing was written, unless the reason is
-    /// [`Blocker::Stopped`] or [`Blocker::SourceUnconfirmed`].
+    /// [`Blocker::Stopped`] or [`Blocker::SourceUnconfirmed`], or names a retry or dead-letter topic that has
+    /// stayed behind after the cutover of its parent.
     #[error("{}", join(.0))]
     Refused(Vec<Blocker>),
     /// The registry is unavailable or refused a request. A started migration stays in its phase and can be resumed.

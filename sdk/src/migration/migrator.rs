@@ -158,9 +158,9 @@ impl Migrator {
 
     /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.
     ///
-    /// The retry and dead-letter topics of the topic's groups start at its cutover, and the run waits for
-    /// them. If one of them is refused, it stays on its cluster, and [`preflight`](Self::preflight), the last
-    /// progress and the log have a warning. Starting such a topic again for the same target succeeds.
+    /// The retry and dead-letter topics that the entries of the topic's groups name start at its cutover, and
+    /// the run waits for them. If one of them fails its checks, nothing starts, except in forced mode. The run
+    /// fails if one stays behind all the same. Starting such a topic again for the same target succeeds.
     pub fn start(&self, topic: &TopicName, options: MigrationOptions) -> MigrationHandle {
         self.run_with_followers(topic, Action::Start(Box::new(options)))
     }
@@ -259,7 +259,7 @@ impl Migrator {
     /// groups follow them, and come last in the progress.
     ///
     /// Topics that share a group must migrate in one call: [`start`](Self::start) refuses one of them alone. None of them
-    /// starts unless all pass their preflight checks.
+    /// starts unless all pass their preflight checks, and so do their retry and dead-letter topics.
     pub fn start_together(&self, topics: &[TopicName], options: MigrationOptions) -> ClusterDrain {
         ClusterDrain::begin(self, Selection::Topics(topics.to_vec()), DrainOptions::new(options))
     }

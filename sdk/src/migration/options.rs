@@ -25,10 +25,6 @@ pub struct MigrationOptions {
     pub(super) is_taken_along: bool,
     /// Another process may be running the same drain, and may start this migration first.
     pub(super) joins_others: bool,
-    /// The caller has not asked for this topic, and does not fail if it stays.
-    pub(super) is_optional: bool,
-    /// A dead-letter topic that is taken along gets a history copy if that is possible.
-    pub(super) copies_letters: bool,
     hold_limit: Duration,
     producers_quiet_period: Option<Duration>,
     pub(super) overrides: SafetyOverrides,
@@ -84,8 +80,6 @@ impl MigrationOptions {
             copied_topics: Arc::default(),
             is_taken_along: false,
             joins_others: false,
-            is_optional: false,
-            copies_letters: true,
             accepted_risks: Vec::new(),
             hold_limit: Duration::ZERO,
             producers_quiet_period: None,
@@ -132,13 +126,20 @@ impl MigrationOptions {
             || (risk == Risk::ConsumerRestarts && self.accepts(Risk::StrandedConsumers))
     }
 
+    /// Returns whether a retry or dead-letter topic that fails its checks keeps this migration from starting.
+    /// During an outage, nothing may delay the topic itself.
+    pub(super) fn waits_for_followers(&self) -> bool {
+        self.mode != Mode::Forced
+    }
+
     /// A failover must go ahead without the facts of a dead cluster, and so must the checks that predict one.
     pub(super) fn requires_every_read(&self) -> bool {
         self.mode != Mode::Forced && !self.checks.is_for_standby() && !self.accepts(Risk::Unchecked)
     }
 
     /// Copies the source's retained records to the target before the cutover. Needs ordered or strict mode, and a target that
-    /// is empty or does not exist. [`Migrator::copy_rate`](super::Migrator::copy_rate) limits the rate.
+    /// is empty or does not exist. [`Migrator::copy_rate`](super::Migrator::copy_rate) limits the rate. The
+    /// letters in the dead-letter topics of the topic's groups are copied with this option, and only with it.
     #[must_use]
     pub fn copy_history(mut self) -> Self {
         self.copies_history = true;
@@ -150,14 +151,6 @@ impl MigrationOptions {
     #[must_use]
     pub fn copy_history_of(mut self, topics: BTreeSet<TopicName>) -> Self {
         self.copied_topics = Arc::new(topics);
-        self
-    }
-
-    /// Leaves the letters of a dead-letter topic on the source, unless the history is to be copied.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn leaving_letters(mut self) -> Self {
-        self.copies_letters = false;
         self
     }
 

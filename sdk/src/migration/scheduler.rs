@@ -31,8 +31,6 @@ pub(super) const CONCURRENCY: usize = 50;
 const LINKED_ATTEMPTS: usize = 5;
 const LINKED_RETRY_DELAY: Duration = Duration::from_secs(2);
 
-const LEFT_BEHIND: &str = "left-behind";
-
 /// The progress of a cluster drain.
 #[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -182,16 +180,10 @@ impl Drop for ClusterDrain {
 /// The work on one topic.
 pub(super) struct Job {
     pub(super) topic: TopicName,
-    /// The error of a topic whose state cannot be read.
+    /// The error of a topic whose state cannot be read, or that has failed its checks in advance.
     pub(super) action: Result<Action, MigrationError>,
     /// The topics that must cut over first.
     pub(super) parents: Vec<TopicName>,
-}
-
-impl Job {
-    pub(super) fn is_optional(&self) -> bool {
-        matches!(&self.action, Ok(Action::Start(options)) if options.is_optional)
-    }
 }
 
 /// The task's side of a [`ClusterDrain`].
@@ -353,19 +345,17 @@ impl Scheduler {
     }
 }
 
-/// Returns the refusal of a retry or dead-letter topic, marked for [`was_left_behind`].
+/// Returns the refusal of a retry or dead-letter topic whose parent has cut over.
 fn left_behind(topic: &TopicName, mut blockers: Vec<Blocker>) -> MigrationError {
     let reason = MigrationError::Refused(blockers.clone());
     tracing::warn!(%topic, reason = %escaped(&reason), "the topic does not follow the topic of its group");
-    let check = Check::block(LEFT_BEHIND, "it stays on its cluster", "migrate it before you switch that off");
+    let check = Check::block(
+        "left-behind",
+        format!("{topic} stays on its cluster"),
+        "migrate it before you switch that off",
+    );
     blockers.push(Blocker::Check(Box::new(check)));
     MigrationError::Refused(blockers)
-}
-
-/// Returns whether a retry or dead-letter topic was refused before its start, and still works where it was.
-pub fn was_left_behind(state: &TopicState) -> bool {
-    let TopicState::Failed(MigrationError::Refused(blockers)) = state else { return false };
-    matches!(blockers.last(), Some(Blocker::Check(check)) if check.name == LEFT_BEHIND)
 }
 
 /// Returns the check that keeps a topic beside a parent which does not migrate.

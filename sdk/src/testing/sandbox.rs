@@ -19,10 +19,7 @@ use crate::{
     admin::{Admin, AdminError, Format, GroupMeta, Safety},
     client::{ConnectError, Zms, ZmsBuilder},
     consumer::DEAD_LETTER_PREFIX,
-    migration::{
-        MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState,
-        failure_topics::was_left_behind,
-    },
+    migration::{MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState},
     registry::MemoryRegistry,
 };
 
@@ -197,9 +194,7 @@ impl Sandbox {
             self.migrator.start_together(&topics, MigrationOptions::to(ClusterName::new(to)?)).end().await?;
         let (named, others): (Vec<_>, Vec<_>) =
             ended.topics.into_iter().partition(|it| topics.contains(&it.topic));
-        let failed = others
-            .into_iter()
-            .filter(|it| matches!(it.state, TopicState::Failed(_)) && !was_left_behind(&it.state));
+        let failed = others.into_iter().filter(|it| matches!(it.state, TopicState::Failed(_)));
         let reports = named.into_iter().chain(failed).map(|TopicDrain { topic, state }| match state {
             TopicState::Ended(report) => Ok(*report),
             TopicState::Failed(error) => Err(error),

@@ -191,7 +191,6 @@ impl MigrationFlags {
 
     pub(crate) fn to_options(&self, to: &ClusterName) -> MigrationOptions {
         let options = MigrationOptions::to(to.clone())
-            .leaving_letters()
             .mode(self.mode())
             .hold_limit(self.hold_limit.unwrap_or_default());
         let options = self

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{DrainProgress, MigrationError, Migrator, TopicDrain, TopicState, failure_topics::Selection},
+    migration::{DrainProgress, Migrator, failure_topics::Selection},
 };
 
 use super::{
@@ -77,11 +77,6 @@ impl<'a> Together<'a> {
             let cluster = clusters.get(&plan.0.topic).unwrap_or(to).clone();
             plans.push(Plan::of(plan, &cluster, &self.request));
         }
-        if let Some(check) = self.request.obstacle(&self.selection, Plan::blocked(&plans)) {
-            for plan in plans.iter_mut().filter(|plan| self.named.contains(&plan.topic)) {
-                plan.refuse(check.clone());
-            }
-        }
         plans.sort_by(|one, other| one.topic.cmp(&other.topic));
         let blocked: Vec<_> = Plan::blocked(&plans).map(TopicName::as_str).collect();
         let failure = (!blocked.is_empty()).then(|| {
@@ -102,35 +97,14 @@ impl<'a> Together<'a> {
         migrator: &Migrator,
         mut interrupt: Interrupt,
     ) -> Result<View, CommandError> {
-        let refusal = interrupt.cancellable(self.refusal(migrator)).await;
-        if let Some(refusal) = refusal.unwrap_or_else(|| Err(not_started(&self.named[0])))? {
-            return Ok(self.report(refusal, false).await);
-        }
+        let registered = interrupt.cancellable(self.clusters()).await;
+        registered.unwrap_or_else(|| Err(not_started(&self.named[0])))?;
         let drain = migrator.start_together(&self.named, self.request.options.clone());
         let mut watcher = Watcher::new(drain, self.context.output(), Style::NamedTopics);
         let mut follower = Follower::new(&mut interrupt);
         let ending = follower.follow(&mut watcher).await;
         let ended = watcher.end(ending).await?.ok_or_else(|| not_started(&self.named[0]))?;
         Ok(self.report(ended, follower.is_stopping).await)
-    }
-
-    /// Returns the state of each topic if a retry or dead-letter topic keeps them all from starting.
-    async fn refusal(&self, migrator: &Migrator) -> Result<Option<DrainProgress>, CommandError> {
-        let clusters = self.clusters().await?;
-        let Some((_, plans)) = self.request.refusal(migrator, &self.selection).await? else {
-            return Ok(None);
-        };
-        let named = clusters.into_iter().filter(|(_, cluster)| *cluster != self.request.to);
-        let named = named.map(|(topic, _)| TopicDrain { topic: topic.clone(), state: TopicState::Waiting });
-        let others = plans.into_iter().map(|plan| {
-            let state = if plan.survey.refusals.is_empty() {
-                TopicState::Waiting
-            } else {
-                TopicState::Failed(MigrationError::Refused(plan.survey.refusals))
-            };
-            TopicDrain { topic: plan.topic, state }
-        });
-        Ok(Some(DrainProgress { topics: named.chain(others).collect() }))
     }
 
     async fn report(&self, mut ended: DrainProgress, was_interrupted: bool) -> View {

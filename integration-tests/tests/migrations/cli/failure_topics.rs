@@ -7,15 +7,10 @@ use zms_integration_tests::{
     cli::{QUICK, assert_contains, check},
     deployment::Deployment,
     kafka::read_payloads,
-    recorder::Recorder,
     services::Shared,
     wait::{await_that, block_on},
 };
-use zms_sdk::{
-    RetryPolicy, Zms,
-    consumer::Exhausted,
-    migration::{MigrationOptions, Migrator},
-};
+use zms_sdk::migration::{MigrationOptions, Migrator};
 
 /// A producer that never acknowledges a migration, which therefore stays in `prepare`.
 const SILENT: &str = r#"{"proto":3,"role":"producer"}"#;
@@ -136,49 +131,22 @@ fn a_shared_dead_letter_topic_moves_with_the_last_of_its_groups() {
 }
 
 #[test]
-fn a_deployment_without_links_in_its_entries_keeps_its_output() {
+fn those_that_no_entry_names_stay_and_can_migrate_afterwards() {
     let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     deployment.done("group add $T --topic $T");
     for topic in ["retry.$T", "dlq.$T"] {
         deployment.done(&format!("topic create {topic} --cluster a --partitions 1 --register"));
     }
     deployment.done("group add retry.$T --topic retry.$T");
-    let plan = || deployment.run("topic migrate $T --to b --plan -o json").expect(0).json();
-    let stopped = plan();
-    assert!(stopped["topic"] == deployment.topic && stopped.get("failureTopics").is_none(), "{stopped:#}");
-
-    let member = deployment.expand(r#"{"proto":3,"role":"consumer","retryTopic":"retry.$T"}"#);
-    deployment.register(&format!("/zms/consumergroup/$T/{NODE}"), &member);
-    let topics: Value = plan().as_array().unwrap().iter().map(|plan| plan["topic"].clone()).collect();
-    assert_eq!(topics, json!(["$T", "retry.$T"].map(|it| deployment.expand(it))));
-}
-
-#[test]
-fn a_script_that_copies_the_dead_letters_afterwards_still_gets_them() {
-    for has_letters in [false, true] {
-        let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
-        deployment.done("group add $T --topic $T");
-        deployment.done("topic create dlq.$T --cluster a --partitions 1 --register");
-        if has_letters {
-            deployment.done("produce dlq.$T letter");
-        }
-        let zms = block_on(
-            Zms::builder().registry(Arc::new(deployment.operator.connect())).without_snapshot().connect(),
-        )
-        .unwrap();
-        let subscriber =
-            zms.subscribe(&deployment.topic).retry(RetryPolicy::new().then(Exhausted::DeadLetter));
-        let member = block_on(Recorder::new().attach(subscriber));
-        block_on(member.ready()).unwrap();
-
-        deployment.migrate("").expect(0);
-        let shown = deployment.run("topic show dlq.$T -o json").expect(0).json();
-        assert_eq!(shown["cluster"], if has_letters { "a" } else { "b" });
-        deployment.done(&format!("topic migrate dlq.$T --to b --copy-history {QUICK}"));
-        if has_letters {
-            assert_eq!(read_payloads(deployment.target(), &deployment.expand("dlq.$T"), 1), ["letter"]);
-        }
+    deployment.done("produce dlq.$T letter");
+    let report = deployment.migrate("-o json").expect(0).json();
+    for index in 0..2 {
+        assert_contains(report["failureTopics"][index]["stays"].as_str().unwrap(), "entry does not name it");
     }
+    assert_eq!(deployment.run("topic show dlq.$T -o json").expect(0).json()["cluster"], "a");
+
+    deployment.done(&format!("topic migrate dlq.$T --to b --copy-history {QUICK}"));
+    assert_eq!(read_payloads(deployment.target(), &deployment.expand("dlq.$T"), 1), ["letter"]);
 }
 
 #[test]
@@ -196,15 +164,22 @@ fn a_copy_that_is_requested_too_late_is_refused() {
 }
 
 #[test]
-fn a_program_can_copy_only_the_dead_letters_after_it_has_moved_their_topic() {
-    let deployment = linked();
-    deployment.done("produce failed.$T letter");
-    let migrator = Migrator::new(Arc::new(deployment.operator.connect()));
-    let options = MigrationOptions::to("b".parse().unwrap());
-    for (topic, options) in [("$T", options.clone()), ("failed.$T", options.copy_history())] {
-        let topic = deployment.expand(topic).parse().unwrap();
+fn a_program_copies_the_letters_only_with_the_history() {
+    for copies_history in [false, true] {
+        let deployment = linked();
+        deployment.done("produce failed.$T letter");
+        let migrator = Migrator::new(Arc::new(deployment.operator.connect()));
+        let options = MigrationOptions::to("b".parse().unwrap());
+        let options = if copies_history { options.copy_history() } else { options };
+        let topic = deployment.topic.parse().unwrap();
         block_on(async { migrator.start(&topic, options).end().await }).unwrap();
-        assert_eq!(deployment.run("topic show failed.$T -o json").expect(0).json()["cluster"], "b");
+        assert_eq!(clusters(&deployment), ["b"; 3]);
+        let copy = deployment.run(&format!("topic migrate failed.$T --to b --copy-history {QUICK}"));
+        if copies_history {
+            copy.expect(0);
+            assert_eq!(read_payloads(deployment.target(), &deployment.expand("failed.$T"), 1), ["letter"]);
+        } else {
+            assert_contains(&copy.expect(5).stderr, "without its history");
+        }
     }
-    assert_eq!(read_payloads(deployment.target(), &deployment.expand("failed.$T"), 1), ["letter"]);
 }

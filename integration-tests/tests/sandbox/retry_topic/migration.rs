@@ -16,8 +16,19 @@ use super::{deployment, subscribe};
 
 const TOPICS: [&str; 3] = ["orders", "retry.billing", "dlq.billing"];
 
-/// Only the running member names the two other topics.
+/// The group's entry names the two other topics.
 async fn running() -> (Sandbox, Zms, Subscription) {
+    let running = running_without_links().await;
+    let billing = "billing".parse().unwrap();
+    let link = running.0.admin().set_group(&billing, Safety::Forced, |meta| {
+        (meta.retry_topic, meta.dead_letter_topic) = (TOPICS[1].parse().ok(), TOPICS[2].parse().ok());
+    });
+    link.await.unwrap();
+    running
+}
+
+/// Only the running member names the two other topics.
+async fn running_without_links() -> (Sandbox, Zms, Subscription) {
     let (sandbox, zms) = deployment(18).await;
     let billing = subscribe(&zms, &Recorder::new(), |_, _| Outcome::Done).await;
     eventually_async("the member has registered", async || {
@@ -78,18 +89,39 @@ async fn they_follow_a_resumed_migration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_that_is_refused_stays_with_a_warning() {
-    let (sandbox, _zms, _billing) = running().await;
-    block(&sandbox, "dlq.billing").await;
+async fn those_that_no_entry_names_stay_with_a_warning() {
+    let (sandbox, _zms, _billing) = running_without_links().await;
     let orders = "orders".parse().unwrap();
     let plan = sandbox.migrator().plan(&orders, &to_b()).await.unwrap();
-    assert!(format!("{:?}", plan.warnings).contains("dlq.billing cannot follow"), "{plan:?}");
-
     let mut run = sandbox.migrator().start(&orders, to_b());
     while within("progress", run.changed()).await.is_some() {}
-    assert!(format!("{:?}", run.progress().warnings).contains("dlq.billing has not followed"));
+    for warnings in [plan.warnings, run.progress().warnings] {
+        for topic in &TOPICS[1..] {
+            assert!(format!("{warnings:?}").contains(&format!("{topic} stays on a")), "{warnings:?}");
+        }
+    }
     run.end().await.unwrap();
-    assert_eq!(clusters(&sandbox).await, ["b", "b", "a"]);
+    assert_eq!(clusters(&sandbox).await, ["b", "a", "a"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_that_fails_its_checks_blocks_every_kind_of_start() {
+    let (sandbox, _zms, _billing) = running().await;
+    block(&sandbox, "dlq.billing").await;
+    let plan = sandbox.migrator().plan(&"orders".parse().unwrap(), &to_b()).await.unwrap();
+    assert!(format!("{:?}", plan.refusals).contains("dlq.billing cannot follow"), "{plan:?}");
+    let error = within("the start ends", sandbox.migrate("orders", "b")).await.unwrap_err();
+    assert!(error.to_string().contains("dlq.billing cannot follow"), "{error}");
+    let error = within("the start ends", sandbox.migrate_together(&["orders"], "b")).await.unwrap_err();
+    assert!(error.to_string().contains("dlq.billing must migrate with it"), "{error}");
+
+    let source = "a".parse().unwrap();
+    let plans = sandbox.migrator().plan_drain(&source, &to_b()).await.unwrap();
+    assert_eq!(plans.iter().filter(|plan| !plan.survey.refusals.is_empty()).count(), 3);
+    let drain = sandbox.migrator().drain_cluster(&source, DrainOptions::new(to_b()));
+    let ended = within("the drain ends", drain.end()).await.unwrap();
+    assert!(ended.topics.iter().all(|it| matches!(it.state, TopicState::Failed(_))), "{ended:?}");
+    assert_eq!(clusters(&sandbox).await, ["a"; 3]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

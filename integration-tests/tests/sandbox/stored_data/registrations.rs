@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use zms_integration_tests::sandbox::sandbox;
-use zms_sdk::{admin::LinkSource, spi::Registry, testing::Sandbox};
+use zms_sdk::{spi::Registry, testing::Sandbox};
 
 /// Creates the recorded registrations of a group's members that have `field`.
 async fn register(sandbox: &Sandbox, release: &str, group: &str, field: &str) {
@@ -40,6 +40,7 @@ async fn a_released_registration_links_a_group_to_its_retry_and_dead_letter_topi
     let entry = sandbox.admin().group(&name).await.unwrap();
     let links = sandbox.admin().group_links(&name, &entry).await.unwrap();
     let links = links.retries.iter().chain(&links.dead_letters);
-    let found: Vec<_> = links.map(|link| (link.topic.as_str(), link.source)).collect();
-    assert_eq!(found, ["retry.compat-billing", "dlq.compat-billing"].map(|it| (it, LinkSource::Member)));
+    let found: Vec<_> =
+        links.map(|link| (link.topic.as_str(), link.is_in_entry, link.is_confirmed)).collect();
+    assert_eq!(found, ["retry.compat-billing", "dlq.compat-billing"].map(|it| (it, false, true)));
 }

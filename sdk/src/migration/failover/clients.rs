@@ -15,7 +15,7 @@ use zms_core::{
 };
 
 use crate::{
-    admin::{Admin, AdminError, GroupLinks, LinkSource},
+    admin::{Admin, AdminError, GroupLinks},
     migration::{MigrationError, Migrator, groups::Binding},
     registry::port::RegistryError,
 };
@@ -70,7 +70,7 @@ impl Migrator {
             links.dead_letters.retain(|link| link.topic != *topic);
             found.dead_letters.extend(links.dead_letters.iter().map(|link| link.topic.clone()));
             match &links.retries {
-                Some(link) if link.source == LinkSource::Name => {
+                Some(link) if !link.is_confirmed => {
                     found.unconfirmed_retries.insert(link.topic.clone());
                 }
                 link => found.retries.extend(link.iter().map(|link| link.topic.clone())),

@@ -11,7 +11,7 @@ use zms_core::{
     zmsctl,
 };
 
-use super::{Action, CHECK, Covered, Selection, was_left_behind};
+use super::{Action, CHECK, Covered, Selection, obstacle};
 use crate::{
     admin::AdminError,
     migration::{
@@ -37,6 +37,39 @@ impl Selection {
         let jobs: Vec<_> = self.unfinished().map(|it| it.job(it.following(options))).collect();
         let batch = DrainCache::default();
         try_join_all(jobs.iter().map(|job| plan_job(migrator, job, &batch)).collect::<Vec<_>>()).await
+    }
+
+    /// Returns the check that refuses the parents because of the `blocked` topics. There is none once a parent
+    /// has started, or in forced mode.
+    pub fn obstacle<'a>(
+        &self,
+        options: &MigrationOptions,
+        blocked: impl IntoIterator<Item = &'a TopicName>,
+    ) -> Option<Check> {
+        obstacle(blocked).filter(|_| self.can_hold_parents(options))
+    }
+
+    /// Checks the topics. If they are an [obstacle](Self::obstacle), returns it with the plans of those that
+    /// are blocked.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn refusal(
+        &self,
+        migrator: &Migrator,
+        options: &MigrationOptions,
+    ) -> Result<Option<(Check, Vec<TopicPlan>)>, MigrationError> {
+        if !self.can_hold_parents(options) {
+            return Ok(None);
+        }
+        let plans = self.preflight(migrator, options).await?.into_iter();
+        let blocked: Vec<_> =
+            plans.filter(|(_, preflight)| !preflight.can_begin()).map(|(plan, _)| plan).collect();
+        Ok(obstacle(blocked.iter().map(|plan| &plan.topic)).map(|check| (check, blocked)))
+    }
+
+    fn can_hold_parents(&self, options: &MigrationOptions) -> bool {
+        self.is_new() && options.waits_for_followers()
     }
 
     /// Runs `action` on the parent, and the result of `action_for` on each covered topic. The caller gets a
@@ -84,11 +117,13 @@ impl Migrator {
         let selection =
             Selection::for_target(self, slice::from_ref(topic), &options.to).await.map_err(listing_failed)?;
         let mut checks = selection.staying_checks();
-        for (TopicPlan { topic, survey, .. }, _) in selection.preflight(self, options).await? {
-            checks.push(if survey.refusals.is_empty() {
-                Check::pass(CHECK, format!("{topic} migrates too"))
+        for (plan, preflight) in selection.preflight(self, options).await? {
+            checks.push(if preflight.can_begin() {
+                Check::pass(CHECK, format!("{} migrates too", plan.topic))
+            } else if selection.can_hold_parents(options) {
+                cannot_follow(plan)
             } else {
-                stays(&topic, format!("{topic} cannot follow: {}", MigrationError::Refused(survey.refusals)))
+                stays(&plan.topic.clone(), cannot_follow(plan).detail)
             });
         }
         Ok(checks)
@@ -111,6 +146,17 @@ impl Migrator {
         action: Action,
         updates: Updates,
     ) -> Result<MigrationReport, MigrationError> {
+        let mut batch = DrainCache::default();
+        if let Action::Start(options) = &action
+            && options.waits_for_followers()
+            && let selection = self.select_followers(topic, &action).await?
+            && let Some((mut check, blocked)) = Box::pin(selection.refusal(self, options)).await?
+        {
+            // The caller sees no plan of those topics, so the check carries their reasons.
+            let reasons: Vec<_> = blocked.into_iter().map(|plan| cannot_follow(plan).detail).collect();
+            check.detail = reasons.join("; ");
+            batch.obstacles.insert(topic.clone(), check);
+        }
         let progress = updates.progress.clone();
         let cutover = updates.cutover.subscribe();
         let followers = Arc::clone(&updates.followers);
@@ -124,8 +170,8 @@ impl Migrator {
             Some(start().await)
         };
         let (result, started) =
-            join(self.perform(topic, action.clone(), Arc::default(), updates), at_cutover).await;
-        let (others, mut checks) = match (started, &result) {
+            join(self.perform(topic, action.clone(), Arc::new(batch), updates), at_cutover).await;
+        let (others, checks) = match (started, &result) {
             (Some(started), _) => started?,
             // An earlier run may have stopped between the end of this migration and that of the others.
             (None, Ok(report)) if report.ending == MigrationOutcome::NothingToDo => start().await?,
@@ -135,42 +181,21 @@ impl Migrator {
             stop_after_pause(others).await;
             return result;
         }
-        let mut failure = None;
-        for TopicDrain { topic, state } in follow(others, &progress).await?.topics {
-            let is_left_behind = was_left_behind(&state);
-            let reason = match state {
-                TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Aborted(_)) => {
-                    report.to_string()
-                }
-                // A program that moves the topics one by one may have other options for this one.
-                TopicState::Failed(error)
-                    if is_left_behind || matches!(error, MigrationError::Unreadable(_)) =>
-                {
-                    error.to_string()
-                }
-                TopicState::Failed(error) => {
-                    failure.get_or_insert(error);
-                    continue;
-                }
-                _ => continue,
-            };
-            checks.push(stays(&topic, format!("{topic} has not followed: {reason}")));
-        }
         for check in checks {
             tracing::warn!(%topic, "{}", escaped(&check.detail));
             progress.send_modify(|progress| progress.warnings.push(Warning::Check(Box::new(check))));
         }
+        let failure = follow(others, &progress).await?.topics.into_iter().find_map(failure_of);
         result.and_then(|report| failure.map_or(Ok(report), Err))
     }
 
-    /// Also returns a warning for each topic that stays. Like a coordinator, it waits for the registry.
-    async fn start_followers(
+    /// Like a coordinator, it waits for the registry.
+    async fn select_followers(
         &self,
         topic: &TopicName,
         action: &Action,
-        cutover: watch::Receiver<bool>,
-    ) -> Result<(ClusterDrain, Vec<Check>), MigrationError> {
-        let mut selection = loop {
+    ) -> Result<Selection, MigrationError> {
+        loop {
             let selection = match action {
                 Action::Start(options) => {
                     Selection::for_target(self, slice::from_ref(topic), &options.to).await
@@ -181,19 +206,23 @@ impl Migrator {
                 Err(AdminError::Registry(RegistryError::Unavailable { .. })) => {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
-                selection => break selection.map_err(listing_failed)?,
+                selection => return selection.map_err(listing_failed),
             }
-        };
+        }
+    }
+
+    /// Also returns a warning for each topic that stays.
+    async fn start_followers(
+        &self,
+        topic: &TopicName,
+        action: &Action,
+        cutover: watch::Receiver<bool>,
+    ) -> Result<(ClusterDrain, Vec<Check>), MigrationError> {
+        let mut selection = self.select_followers(topic, action).await?;
         selection.covered = selection.unfinished().cloned().collect();
         let others = selection.schedule(self, topic, cutover, |covered| match action {
             Action::Start(options) => Some(covered.following(options)),
-            Action::Resume(overrides, groups) => {
-                let mut action = covered.resuming(&selection.record, overrides, groups)?;
-                if let Action::Start(options) = &mut action {
-                    options.copies_letters = !covered.topic.is_retries;
-                }
-                Some(action)
-            }
+            Action::Resume(overrides, groups) => covered.resuming(&selection.record, overrides, groups),
             Action::Abort => None,
         });
         Ok((others, selection.staying_checks()))
@@ -227,6 +256,24 @@ async fn follow(
         });
     }
     others.end().await
+}
+
+/// Returns the error of a topic that has not reached the target.
+fn failure_of(TopicDrain { topic, state }: TopicDrain) -> Option<MigrationError> {
+    match state {
+        TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Aborted(_)) => {
+            let remedy = format!("migrate {topic} before you switch its cluster off");
+            let check = Check::block(CHECK, format!("{topic} has not followed: {report}"), remedy);
+            Some(MigrationError::Refused(vec![Blocker::Check(Box::new(check))]))
+        }
+        TopicState::Failed(error) => Some(error),
+        _ => None,
+    }
+}
+
+fn cannot_follow(TopicPlan { topic, survey, .. }: TopicPlan) -> Check {
+    let detail = format!("{topic} cannot follow: {}", MigrationError::Refused(survey.refusals));
+    Check::block(CHECK, detail, format!("resolve the blocking checks of {topic}"))
 }
 
 fn stays(topic: &TopicName, detail: String) -> Check {

@@ -1,5 +1,8 @@
 //! The retry and dead-letter topics that migrate with the topic of their groups.
 //!
+//! One rule holds for every caller. A topic follows if a group's entry names it. Its letters follow only with
+//! a history copy. If it fails its checks, its parent does not start.
+//!
 //! Each has a migration of its own, which starts when the topic has cut over. A refusal or an abort therefore
 //! leaves them all on the source. Nothing records that they are due: every command derives that from the
 //! groups' entries and the migration records, so it does not matter when an earlier command was killed.
@@ -14,14 +17,13 @@ use zms_core::{
         MetaError,
         name::{ClusterName, GroupName, TopicName},
     },
-    migration::{FenceKind, Mode, Record, Risk, SafetyOverrides},
+    migration::{Check, FenceKind, Mode, Record, Risk, SafetyOverrides},
 };
 
 pub(super) use self::selection::{Position, of_parent};
 pub use self::selection::{Selection, has_same_route};
+pub use super::action::Action;
 use super::{MigrationOptions, scheduler::Job};
-pub use super::{action::Action, scheduler::was_left_behind};
-use crate::admin::LinkSource;
 
 /// The name of the checks about these topics.
 pub const CHECK: &str = "failure-topics";
@@ -47,7 +49,8 @@ pub struct FailureTopic {
     pub name: TopicName,
     pub group: GroupName,
     pub is_retries: bool,
-    source: LinkSource,
+    /// Whether the group's entry names it. Any other topic stays, and is known only to be reported.
+    pub(super) is_in_entry: bool,
     parent_groups: Arc<BTreeSet<GroupName>>,
 }
 
@@ -131,17 +134,6 @@ impl Covered {
 }
 
 impl FailureTopic {
-    /// Returns whether a migration takes the topic along. A default name alone may be an application's.
-    pub fn is_taken_along(&self) -> bool {
-        self.source != LinkSource::Name
-    }
-
-    /// Returns whether a command fails if the topic cannot follow. Scripts for version 0.1.2 migrate a
-    /// dead-letter topic with a command of its own, so only an entry's link counts for one.
-    pub fn is_required(&self) -> bool {
-        self.source == LinkSource::Entry || (self.is_retries && self.source == LinkSource::Member)
-    }
-
     /// An override for a group of the parent does not give up that group's backlog in this topic.
     fn own_groups(&self, groups: &[GroupName]) -> Vec<GroupName> {
         groups.iter().filter(|group| !self.parent_groups.contains(*group)).cloned().collect()
@@ -152,12 +144,18 @@ impl FailureTopic {
     pub(super) fn options(&self, of_parent: &MigrationOptions) -> MigrationOptions {
         let mut options = of_parent.clone();
         options.copies_history &= !self.is_retries;
-        options.copies_letters &= !self.is_retries;
         options.is_taken_along = true;
-        options.is_optional = !self.is_required();
         options.overrides.skip = self.own_groups(&options.overrides.skip);
         options
     }
+}
+
+/// Returns the check that refuses a parent of the `blocked` topics, or `None` if there are none.
+pub(super) fn obstacle<'a>(blocked: impl IntoIterator<Item = &'a TopicName>) -> Option<Check> {
+    let names = blocked.into_iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
+    let detail = format!("{names} must migrate with it, and cannot start");
+    (!names.is_empty())
+        .then(|| Check::block(CHECK, detail, format!("resolve the blocking checks of {names}")))
 }
 
 /// Returns the options that started the migration of `record`, apart from the history copy.
@@ -165,7 +163,6 @@ fn recorded_options(record: &Record) -> Option<MigrationOptions> {
     // A source that has confirmed its fence is back.
     let is_back = record.mode == Mode::Forced && record.closed.from;
     let options = MigrationOptions::to(record.to.clone()?)
-        .leaving_letters()
         .mode(if is_back { Mode::Ordered } else { record.mode.clone() })
         .hold_limit(Duration::from_millis(record.requested_hold_limit_ms()));
     let options = record.awaits_producers().into_iter().fold(options, MigrationOptions::await_producers);

@@ -11,8 +11,7 @@ use zms_core::{
 
 use super::{Covered, FailureTopic, Stage};
 use crate::{
-    admin::{Admin, AdminError, Entry, GroupMeta, Link, LinkSource},
-    consumer::DEAD_LETTER_PREFIX,
+    admin::{Admin, AdminError, Entry, GroupMeta, Link},
     migration::Migrator,
     registry::port::RegistryError,
 };
@@ -67,19 +66,8 @@ impl Selection {
         Selector::new(migrator, std::slice::from_ref(parent), None).select(migrator).await
     }
 
-    /// Returns whether only a running member names a retry topic. Version 0.1.2 reports such a migration like
-    /// one of several named topics, and scripts rely on that.
-    pub fn has_members_retry_topic(&self) -> bool {
-        self.covered.iter().any(|it| it.topic.is_retries && it.topic.source == LinkSource::Member)
-    }
-
-    /// Returns whether `topic` is covered, but not [required](FailureTopic::is_required).
-    pub fn is_optional(&self, topic: &TopicName) -> bool {
-        self.covered.iter().any(|it| it.topic.name == *topic && !it.topic.is_required())
-    }
-
     /// Returns whether some parent has yet to start, and none is migrating.
-    pub fn is_new(&self) -> bool {
+    pub(super) fn is_new(&self) -> bool {
         self.awaits_cutover && !self.has_running_parent
     }
 
@@ -151,15 +139,14 @@ impl<'a> Selector<'a> {
 
     async fn judge(&self, topic: &FailureTopic, parent: &Position) -> Result<Verdict, AdminError> {
         let name = &topic.name;
-        let is_current = self.requested.is_some() || parent.record.is_running();
-        let is_taken = topic.is_required() || (topic.is_taken_along() && is_current);
+        let is_taken = topic.is_in_entry;
         let is_explained = self.requested.is_some();
         if !is_taken && !is_explained && parent.record.to.is_none() {
             return Ok(Verdict::Unconcerned);
         }
         let target = self.target(parent);
         let position = match Position::read(&self.admin, name).await {
-            Err(AdminError::Unreadable(error)) if topic.is_required() => {
+            Err(AdminError::Unreadable(error)) if is_taken => {
                 return Ok(Verdict::Covered(parent.cluster.clone(), Stage::Unreadable(error)));
             }
             Err(AdminError::Missing { .. }) if is_taken && target.is_some() => {
@@ -170,7 +157,7 @@ impl<'a> Selector<'a> {
         };
         let cluster = position.cluster.clone();
         if position.is_migrating() && self.requested.is_none_or(|to| position.destination() == to) {
-            // The member that named the topic may have stopped since the start.
+            // The entry may have changed since the start, or an operator has named the topic.
             let is_covered = (is_taken || has_same_route(&position.record, &parent.record))
                 && self.staying_user(topic, position.record.to.as_ref()).await?.is_none();
             let stage = Stage::Running(Box::new(position.record));
@@ -212,7 +199,7 @@ impl<'a> Selector<'a> {
         parent: &Position,
         to: &ClusterName,
     ) -> Result<Option<String>, AdminError> {
-        if !topic.is_taken_along() {
+        if !topic.is_in_entry {
             let link = if topic.is_retries {
                 zmsctl!("group set {} --retries", topic.group)
             } else {
@@ -232,25 +219,6 @@ impl<'a> Selector<'a> {
         Ok(user.map(|(group, other)| format!("group {group} also uses it for {other}, which does not move")))
     }
 
-    async fn sends_letters_to(
-        &self,
-        name: &str,
-        group: &GroupMeta,
-        topic: &FailureTopic,
-    ) -> Result<bool, AdminError> {
-        if name == topic.group.as_str() || group.dead_letter_topic.as_ref() == Some(&topic.name) {
-            return Ok(true);
-        }
-        // Reading the members of all groups is slow, so it is done only for a name that members may share.
-        let is_default = topic.name.as_str().strip_prefix(DEAD_LETTER_PREFIX) == Some(topic.group.as_str());
-        let name = GroupName::new(name).ok().filter(|_| topic.source == LinkSource::Member && !is_default);
-        let Some(name) = name else { return Ok(false) };
-        match self.admin.group_links(&name, group).await {
-            Err(AdminError::Missing { .. }) => Ok(false),
-            links => Ok(links?.dead_letters.iter().any(|link| link.topic == topic.name)),
-        }
-    }
-
     /// Finds a group that sends to `topic`, and a topic of that group which does not go to `to`.
     async fn staying_user(
         &self,
@@ -260,10 +228,10 @@ impl<'a> Selector<'a> {
         let mut users = Vec::new();
         if topic.is_retries {
             users.push((topic.group.to_string(), self.admin.group_entry(&topic.group).await?.topic_names()));
-        } else if topic.is_taken_along() {
+        } else {
             for entry in self.groups.get_or_try_init(|| self.admin.group_entries()).await? {
                 if let Ok(Some(group)) = &entry.meta
-                    && self.sends_letters_to(&entry.name, group, topic).await?
+                    && group.dead_letter_topic.as_ref() == Some(&topic.name)
                 {
                     users.push((entry.name.clone(), group.topic_names()));
                 }
@@ -321,7 +289,7 @@ pub(in crate::migration) async fn of_parent(
         name: link.topic,
         group: group.clone(),
         is_retries,
-        source: link.source,
+        is_in_entry: link.is_in_entry,
         parent_groups: Arc::clone(&parent_groups),
     };
     let mut found = Vec::new();
@@ -329,7 +297,7 @@ pub(in crate::migration) async fn of_parent(
         found.extend(links.retries.map(|link| new(&group, link, true)));
         found.extend(links.dead_letters.into_iter().map(|link| new(&group, link, false)));
     }
-    // If several groups name a topic, the strongest link decides.
-    found.sort_by_key(|topic| (!topic.is_required(), !topic.is_taken_along()));
+    // If several groups use a topic, it follows as soon as one entry names it.
+    found.sort_by_key(|topic| !topic.is_in_entry);
     Ok(found)
 }

@@ -6,7 +6,7 @@ use tokio::{
     sync::{OnceCell, watch},
     time::Instant,
 };
-use zms_core::metadata::name::TopicName;
+use zms_core::{metadata::name::TopicName, migration::Check};
 
 use super::Preflight;
 use crate::migration::{
@@ -19,6 +19,8 @@ use crate::migration::{
 pub(in crate::migration) struct DrainCache {
     pub(in crate::migration) groups: ScanCache,
     pub(super) topics: BTreeMap<TopicName, Listed>,
+    /// For each topic with a retry or dead-letter topic that cannot follow it, the check that says so.
+    pub(in crate::migration) obstacles: BTreeMap<TopicName, Check>,
 }
 
 #[derive(Debug, Default)]
@@ -34,6 +36,13 @@ pub(super) struct Listed {
 impl DrainCache {
     pub(in crate::migration) fn of<'a>(topics: impl Iterator<Item = &'a TopicName>) -> Self {
         Self { topics: topics.map(|topic| (topic.clone(), Listed::default())).collect(), ..Self::default() }
+    }
+
+    /// Returns a cache for the same topics and options, in which nothing has been read or checked.
+    pub(in crate::migration) fn without_results(&self) -> Self {
+        let listed = |listed: &Listed| Listed { options: listed.options.clone(), ..Listed::default() };
+        let topics = self.topics.iter().map(|(topic, old)| (topic.clone(), listed(old))).collect();
+        Self { topics, ..Self::default() }
     }
 
     pub(in crate::migration) fn contains(&self, topic: &TopicName) -> bool {

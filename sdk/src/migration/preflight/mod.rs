@@ -18,7 +18,6 @@ mod java_entries;
 mod linked;
 mod members;
 mod new_partitions;
-mod optional_follower;
 mod plain_groups;
 mod plan;
 mod producers;
@@ -77,7 +76,6 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
     let streams = Box::pin(context.if_inspectable(streams::checks(context))).await;
     let checks: Vec<BoxFuture<'_, Vec<Check>>> = vec![
         Box::pin(linked::checks(context)),
-        Box::pin(optional_follower::checks(context)),
         Box::pin(context.if_inspectable(internal_topic::checks(context))),
         Box::pin(engines::checks(context)),
         Box::pin(java_entries::checks(context)),
@@ -188,6 +186,9 @@ pub(super) async fn run(
     for check in Box::pin(stray_clients::checks(shared, topic, state, is_forced)).await {
         preflight.push(check, options);
     }
+    if let Some(check) = batch.obstacles.get(topic) {
+        preflight.push(check.clone(), options);
+    }
     let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
     let context = Context::new(shared, topic, &entry.value.cluster, options, state, batch);
     let checks = run_checks(&context).await;
@@ -250,7 +251,7 @@ impl PreflightGate {
         coordinator: &Coordinator,
         state: &mut ObservedState,
     ) -> Result<Option<FenceKind>, MigrationError> {
-        // The options of a topic that is taken along can have changed since its linked topics were checked.
+        // A topic that is taken along has waited for its parent since its linked topics were checked.
         let preflight = match self.batch.fresh_admission(topic).filter(|_| !self.options.is_taken_along) {
             Some(preflight) => preflight.clone(),
             None => run(shared, topic, &self.options, coordinator, state, &self.batch).await,

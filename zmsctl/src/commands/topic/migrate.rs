@@ -67,7 +67,7 @@ impl MigrateArgs {
         let mut interrupt = Interrupt::install()?;
         let selected = interrupt.cancellable(self.select(context)).await;
         let (migrator, selection) = selected.unwrap_or_else(|| Err(not_started(&self.name)))?;
-        if self.is_together(&selection) {
+        if self.names().len() > 1 {
             let together = Together::new(context, self.names(), selection, self.options.to_request());
             return Box::pin(together.migrate(&migrator, interrupt)).await;
         }
@@ -96,11 +96,6 @@ impl MigrateArgs {
         Vec::from_iter(self.more.iter().chain([&self.name]).cloned().collect::<BTreeSet<_>>())
     }
 
-    /// Returns whether the output is that for several topics.
-    fn is_together(&self, selection: &Selection) -> bool {
-        self.names().len() > 1 || selection.has_members_retry_topic()
-    }
-
     /// Fails unless the target cluster is registered.
     async fn select(&self, context: &Context) -> Result<(Migrator, Selection), CommandError> {
         context.admin().await?.cluster(&self.options.to).await?;
@@ -112,7 +107,7 @@ impl MigrateArgs {
 
     async fn plan(self, context: &Context) -> Result<View, CommandError> {
         let (migrator, selection) = self.select(context).await?;
-        if self.is_together(&selection) {
+        if self.names().len() > 1 {
             return Together::new(context, self.names(), selection, self.options.to_request())
                 .plan(&migrator)
                 .await;
@@ -137,13 +132,12 @@ impl MigrateArgs {
             selection.preflight(&migrator, &request.options).await?.into_iter().zip(selection.unfinished());
         let others: Vec<_> =
             others.map(|(plan, covered)| Plan::of(plan, &covered.cluster, &request)).collect();
-        if let Some(check) = request.obstacle(&selection, Plan::blocked(&others)) {
+        if let Some(check) = selection.obstacle(&request.options, Plan::blocked(&others)) {
             plan.refuse(check);
         }
-        let required = others.iter().filter(|it| !selection.is_optional(&it.topic));
         Ok(next_command::add(
             inspection::add_to_plan(&selection, &others, plan.view()),
-            required.chain([&plan]),
+            others.iter().chain([&plan]),
         ))
     }
 
@@ -155,9 +149,9 @@ impl MigrateArgs {
     ) -> Result<(MigrationHandle, Runs), CommandError> {
         let request = self.options.to_request();
         let resumed = request.migration_to_resume(&context.admin().await?, &self.name, &selection).await?;
-        if let Some((check, plans)) = request.refusal(migrator, &selection).await? {
-            let blocked = plans.into_iter().filter(|plan| !plan.survey.refusals.is_empty());
+        if let Some((check, blocked)) = selection.refusal(migrator, &request.options).await? {
             let reasons = blocked
+                .into_iter()
                 .map(|plan| refused(&plan.topic, MigrationError::Refused(plan.survey.refusals)).to_string());
             let reasons = reasons.collect::<Vec<_>>().join("\n  ");
             return Err(CommandError::Refused(format!("{}: {}\n  {reasons}", self.name, check.detail)));

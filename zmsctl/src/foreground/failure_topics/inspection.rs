@@ -21,12 +21,10 @@ pub(crate) fn add_to_plan(selection: &Selection, plans: &[Plan], mut view: View)
     let View::Report { value, text, failure } = &mut view else { return view };
     let mut rows = Vec::new();
     for (Covered { topic, .. }, plan) in selection.unfinished().zip(plans) {
-        let verb = if plan.can_begin() || topic.is_required() { "migrates too" } else { "stays behind" };
-        let _ = write!(text, "\nThe {} of group {} {verb}:\n{}", kind(topic), topic.group, plan.text());
+        let _ = write!(text, "\nThe {} of group {} migrates too:\n{}", kind(topic), topic.group, plan.text());
         rows.push(label(topic, plan.value()));
     }
-    let blocked = Plan::blocked(plans).filter(|topic| !selection.is_optional(topic));
-    let names = blocked.map(TopicName::as_str).collect::<Vec<_>>().join(", ");
+    let names = Plan::blocked(plans).map(TopicName::as_str).collect::<Vec<_>>().join(", ");
     if !names.is_empty() {
         failure.get_or_insert(CommandError::Refused(format!(
             "{names} cannot be migrated; see the blocking checks"
@@ -94,8 +92,7 @@ pub(crate) async fn verify(
 
 /// Lists `rows` and the topics that stay. The report of a topic without such topics gets no further key.
 pub(super) fn add_rows(selection: &Selection, value: &mut Value, mut rows: Vec<Value>) {
-    let staying = selection.staying.iter().filter(|(topic, _)| topic.is_required());
-    rows.extend(staying.map(|(topic, reason)| label(topic, json!({ "stays": reason }))));
+    rows.extend(selection.staying.iter().map(|(topic, reason)| label(topic, json!({ "stays": reason }))));
     if !rows.is_empty() {
         value[KEY] = rows.into();
     }

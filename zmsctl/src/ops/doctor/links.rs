@@ -4,7 +4,7 @@ use futures_util::{StreamExt, future::join, stream};
 use zms_core::{consumer::retry_topic, zmsctl};
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, GroupLinks, GroupMeta, Link, LinkSource},
+    admin::{Admin, AdminError, GroupLinks, GroupMeta, Link},
 };
 
 use super::{finding::Finding, retries, snapshot::RegistrySnapshot};
@@ -116,7 +116,7 @@ impl LinkCheck<'_> {
             } else {
                 "is not in the registry"
             };
-            if link.source == LinkSource::Name {
+            if !link.is_confirmed {
                 return Vec::new();
             }
             let unusable = subject.unusable(&format!("its {role} {topic} {state}"));
@@ -124,7 +124,7 @@ impl LinkCheck<'_> {
         };
         let cluster = &entry.cluster;
         let found = self.inspection.describe(topic, cluster).await;
-        if role == Role::Retries && link.source == LinkSource::Name {
+        if role == Role::Retries && !link.is_confirmed {
             let content = match &found {
                 Ok(Some(_)) => self.inspection.content(role, topic, cluster).await,
                 Ok(None) => Ok(Content::Empty),
@@ -157,7 +157,7 @@ impl LinkCheck<'_> {
     fn entry_fault(&self, subject: &Subject<'_>) -> Option<Finding> {
         let Subject { group, role, link } = *subject;
         let topic = &link.topic;
-        let is_stored = link.source == LinkSource::Entry;
+        let is_stored = link.is_in_entry;
         let unlink = format!("`{}`", role.unlink_command(&group.name));
         if is_stored && group.entry.for_topic(topic).is_some() {
             let finding = Finding::error(subject.name(), format!("consumes its own {role} {topic}"));
@@ -207,7 +207,7 @@ impl Subject<'_> {
     }
 
     fn unusable(&self, found: &str) -> Finding {
-        let finding = if self.link.source == LinkSource::Entry { Finding::error } else { Finding::warning };
+        let finding = if self.link.is_in_entry { Finding::error } else { Finding::warning };
         finding(self.name(), found)
             .means(match self.role {
                 Role::Retries => "its members cannot use the retry topic, and no waiting retry is handled",
@@ -250,7 +250,7 @@ impl Subject<'_> {
     fn unstored(&self) -> Option<Finding> {
         let Self { group, role, link } = *self;
         let topic = &link.topic;
-        if link.source == LinkSource::Entry {
+        if link.is_in_entry {
             return None;
         }
         if let Some(stored) = role.topic_of(group.entry) {
@@ -269,14 +269,15 @@ impl Subject<'_> {
         let found = format!("has the {role} {topic}, which its entry does not name");
         let finding = match role {
             Role::Retries => Finding::warning(self.name(), found).means(
-                "a member without the retry option leaves the waiting retries unread, and the topic may stay behind in a \
+                "a member without the retry option leaves the waiting retries unread, and the topic stays behind in a \
                  migration",
             ),
             Role::DeadLetters if default_topic(role, &group.name).as_ref() == Some(topic) => {
-                Finding::note(self.name(), found).means("commands find the topic only by its name")
+                Finding::note(self.name(), found).means("commands find the topic only by its name, and it stays behind in a migration")
             }
             Role::DeadLetters => Finding::warning(self.name(), found)
-                .means("while the group is stopped, migrations, failovers and the count of its dead letters miss the topic"),
+                .means("it stays behind in a migration, and while the group is stopped, failovers and the count of its dead \
+                     letters miss it"),
         };
         Some(finding.action(self.command()))
     }

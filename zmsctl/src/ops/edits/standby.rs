@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use zms_core::migration::failover::standby_of;
 use zms_sdk::{
     ClusterName, TopicName,
-    admin::{GroupMeta, Link, LinkSource, Safety, TopicMeta},
+    admin::{GroupMeta, Link, Safety, TopicMeta},
     migration::{Check, CheckStatus},
 };
 
@@ -47,7 +47,7 @@ pub(crate) async fn set_on_failure_topics(
     let admin = context.admin().await?;
     // The operator has chosen the standby of a topic that no entry names.
     let is_left_behind = |link: &Link, entry: &TopicMeta| {
-        entry.standby.as_ref().is_none_or(|own| link.source == LinkSource::Entry && own != standby)
+        entry.standby.as_ref().is_none_or(|own| link.is_in_entry && own != standby)
     };
     let found = failure_topics_beside(context, topics, is_left_behind).await?;
     let mut preparations = prepare(context, &found, standby).await?;
@@ -70,8 +70,7 @@ pub(crate) async fn remove_from_failure_topics(
     report: impl Fn(&TopicName, bool),
 ) -> Result<(), CommandError> {
     let admin = context.admin().await?;
-    let has_standby =
-        |link: &Link, entry: &TopicMeta| link.source == LinkSource::Entry && entry.standby.is_some();
+    let has_standby = |link: &Link, entry: &TopicMeta| link.is_in_entry && entry.standby.is_some();
     let found = failure_topics_beside(context, topics, has_standby).await?;
     let groups = if found.is_empty() { Vec::new() } else { admin.group_entries().await? };
     for name in &found {
@@ -117,7 +116,7 @@ async fn failure_topics_beside(
         let cluster = admin.topic(topic).await?.cluster;
         for links in migrator.failure_topics(topic).await?.groups.into_values() {
             // A topic that only has the name of a retry topic may belong to an application.
-            let retries = links.retries.filter(|link| link.source != LinkSource::Name);
+            let retries = links.retries.filter(|link| link.is_confirmed);
             for link in retries.into_iter().chain(links.dead_letters) {
                 // The topic's state names one that is not registered.
                 if admin.topic(&link.topic).await.is_ok_and(|it| it.cluster == cluster && wanted(&link, &it))

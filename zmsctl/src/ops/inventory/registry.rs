@@ -8,7 +8,7 @@ use zms_core::{
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, GroupMeta, LinkSource, TopicMeta},
+    admin::{Admin, AdminError, GroupMeta, TopicMeta},
 };
 
 use crate::{
@@ -112,7 +112,7 @@ impl Users {
             entries.iter().filter_map(|it| Some((it.name.as_str(), it.meta.as_ref().ok()?.as_ref()?)));
         for LinkedGroup { name, links, .. } in group_links::read(admin, readable).await? {
             let all = links.retries.iter().chain(&links.dead_letters);
-            users.linked.extend(all.filter(|it| it.source == LinkSource::Entry).map(|it| it.topic.clone()));
+            users.linked.extend(all.filter(|it| it.is_in_entry).map(|it| it.topic.clone()));
             users
                 .dead_letter_topics
                 .extend(links.dead_letters.into_iter().map(|it| (it.topic, name.clone())));

@@ -1,12 +1,12 @@
-//! Decides whether `topic migrate` starts a migration, resumes one, or refuses because of a failure topic.
+//! Decides whether `topic migrate` starts a migration or resumes one, and judges the results.
 
 use zms_core::{migration::Record, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, AdminError},
     migration::{
-        Check, MigrationOptions, MigrationOutcome, Migrator, Mode, Phase, TopicPlan, TopicState,
-        failure_topics::{Action, CHECK, Covered, Selection, Stage, was_left_behind},
+        MigrationOptions, MigrationOutcome, Mode, Phase, TopicState,
+        failure_topics::{Action, Covered, Selection, Stage},
     },
 };
 
@@ -52,43 +52,6 @@ impl Request {
         }
         Ok(record)
     }
-
-    /// Returns the check that refuses the parents, if one of the `blocked` topics must follow them.
-    pub(crate) fn obstacle<'a>(
-        &self,
-        selection: &Selection,
-        blocked: impl Iterator<Item = &'a TopicName>,
-    ) -> Option<Check> {
-        let is_required = |name: &&TopicName| {
-            selection.covered.iter().any(|it| it.topic.name == **name && it.topic.is_required())
-        };
-        let names = blocked.filter(is_required).map(TopicName::as_str).collect::<Vec<_>>().join(", ");
-        let detail = format!("{names} must migrate with it, and cannot start");
-        (self.holds_parents(selection) && !names.is_empty())
-            .then(|| Check::block(CHECK, detail, format!("resolve the blocking checks of {names}")))
-    }
-
-    /// Checks the failure topics. If there is an [obstacle](Self::obstacle), returns it with their plans.
-    pub(crate) async fn refusal(
-        &self,
-        migrator: &Migrator,
-        selection: &Selection,
-    ) -> Result<Option<(Check, Vec<TopicPlan>)>, CommandError> {
-        if !self.holds_parents(selection) {
-            return Ok(None);
-        }
-        let plans = selection.preflight(migrator, &self.options).await?;
-        let blocked =
-            plans.iter().filter(|(_, preflight)| !preflight.can_begin()).map(|(plan, _)| &plan.topic);
-        Ok(self
-            .obstacle(selection, blocked)
-            .map(|check| (check, plans.into_iter().map(|(plan, _)| plan).collect())))
-    }
-
-    /// During an outage, nothing may delay the parents.
-    fn holds_parents(&self, selection: &Selection) -> bool {
-        selection.is_new() && self.mode != Mode::Forced
-    }
 }
 
 /// Returns whether `action` has had the intended result for a retry or dead-letter topic.
@@ -96,8 +59,7 @@ pub(crate) fn has_succeeded(covered: &Covered, action: &Action, state: &TopicSta
     let is_abort = matches!(action, Action::Abort);
     match state {
         TopicState::Waiting => matches!(covered.stage, Stage::OnTarget),
-        TopicState::Moving(_) => false,
-        TopicState::Failed(_) => !covered.topic.is_required() && was_left_behind(state),
+        TopicState::Moving(_) | TopicState::Failed(_) => false,
         TopicState::Ended(report) => match report.ending {
             MigrationOutcome::Moved(_) => !is_abort,
             MigrationOutcome::Aborted(_) => is_abort,

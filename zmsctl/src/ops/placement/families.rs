@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::consumer::retry_topic;
-use zms_sdk::{TopicName, admin::LinkSource};
+use zms_sdk::TopicName;
 
 use crate::ops::registry::group_links::LinkedGroup;
 
@@ -20,7 +20,7 @@ pub(super) struct Dependency<'a> {
     parents: &'a [TopicName],
 }
 
-/// Leaves out a topic that only has the name of a retry topic, because it may belong to an application.
+/// Returns the topics that follow their parents in a migration, which are those that an entry names.
 pub(super) fn dependencies(groups: &[LinkedGroup]) -> Vec<Dependency<'_>> {
     let mut found = Vec::new();
     for LinkedGroup { name, topics, links } in groups {
@@ -30,8 +30,7 @@ pub(super) fn dependencies(groups: &[LinkedGroup]) -> Vec<Dependency<'_>> {
         {
             continue;
         }
-        let retries = links.retries.iter().filter(|link| link.source != LinkSource::Name);
-        let links = retries.chain(&links.dead_letters);
+        let links = links.retries.iter().chain(&links.dead_letters).filter(|link| link.is_in_entry);
         found.extend(links.map(|link| Dependency { topic: &link.topic, parents: topics }));
     }
     found

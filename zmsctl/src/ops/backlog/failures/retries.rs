@@ -12,7 +12,7 @@ use zms_core::{
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{AdminError, GroupMeta, Link, LinkSource},
+    admin::{AdminError, GroupMeta, Link},
     spi::{LogRange, Record},
 };
 
@@ -153,7 +153,7 @@ impl RetryTopic {
             let found = count_copy(context, &copy, &hosts, &reader, &mut index).await;
             let is_foreign = index.values().next().is_some()
                 && index.values().all(|due| matches!(due, Due::Foreign(_)))
-                && (link.source == LinkSource::Name || !is_active);
+                && (!link.is_confirmed || !is_active);
             if is_foreign {
                 has_foreign_records |= is_active;
             } else {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use zms_core::command::quoted;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, Link, LinkSource},
+    admin::{Admin, AdminError, Link},
     spi::SharedRegistry,
 };
 
@@ -109,8 +109,7 @@ impl Search {
         };
         let default = TopicName::new(format!("dlq.{}", self.group));
         // A topic that only a running member names is the last choice, because it changes with the members.
-        let is_stable =
-            |link: &&Link| link.source == LinkSource::Entry || Ok(&link.topic) == default.as_ref();
+        let is_stable = |link: &&Link| link.is_in_entry || Ok(&link.topic) == default.as_ref();
         let topic = match links.iter().find(is_stable).or(links.first()) {
             Some(link) => link.topic.clone(),
             None => default.map_err(|error| CommandError::Usage(format!("{error}; {HINT}")))?,

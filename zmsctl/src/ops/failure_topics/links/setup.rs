@@ -12,7 +12,7 @@ use zms_core::{
 };
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{AdminError, GroupMeta, LinkSource, Safety, TopicMeta},
+    admin::{AdminError, GroupMeta, Safety, TopicMeta},
     producer,
     spi::NewTopic,
 };
@@ -364,11 +364,9 @@ impl Link<'_> {
             return Err(self.refusal(&fault));
         }
         let is_known = match group.before {
-            Some(before) => admin
-                .group_links(group.name, before)
-                .await?
-                .retries
-                .is_some_and(|it| it.source != LinkSource::Name),
+            Some(before) => {
+                admin.group_links(group.name, before).await?.retries.is_some_and(|it| it.is_confirmed)
+            }
             None => false,
         };
         if is_known || self.entry.is_none() {
