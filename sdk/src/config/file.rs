@@ -22,27 +22,12 @@ pub(super) fn entries(text: &str) -> Result<Vec<FileSetting>, (usize, String)> {
     let line_ends: Vec<usize> = text.match_indices('\n').map(|(offset, _)| offset).collect();
     let line = |offset: usize| line_ends.partition_point(|end| *end < offset) + 1;
     // Use only the message. The full error quotes the line, which may contain a secret.
-    let table = DeTable::parse(text).map_err(|error| {
-        let line = error.span().map_or(1, |span| line(span.start));
-        let hint = text.lines().nth(line - 1).and_then(lookalike_hint).unwrap_or_default();
-        (line, format!("{}{hint}", error.message()))
-    })?;
+    let table = DeTable::parse(text)
+        .map_err(|error| (error.span().map_or(1, |span| line(span.start)), error.message().to_owned()))?;
     let mut entries = Vec::new();
     flatten(table.get_ref(), &mut Vec::new(), &line, &mut entries)?;
     entries.sort_by_key(|entry| entry.line);
     Ok(entries)
-}
-
-/// Names a character that looks like TOML syntax but is not, as in text pasted from a web page.
-fn lookalike_hint(line: &str) -> Option<&'static str> {
-    line.chars().find_map(|char| match char {
-        '“' | '”' | '‘' | '’' => Some("; the line has typographic quotes"),
-        '\u{200b}' | '\u{feff}' => Some("; the line has a zero-width space"),
-        _ if char.is_whitespace() && !char.is_ascii() => {
-            Some("; the line has a non-breaking or other non-ASCII space")
-        }
-        _ => None,
-    })
 }
 
 fn flatten(
@@ -108,18 +93,6 @@ mod tests {
                 .1
                 .contains("2048 bytes")
         );
-    }
-
-    #[test]
-    fn a_syntax_error_names_lookalike_characters() {
-        for (text, hint) in [
-            ("a = 1\nb =\u{a0}'x'", "non-breaking"),
-            ("a = “x”", "typographic"),
-            ("a\u{200b} = 1", "zero-width"),
-        ] {
-            let (_, reason) = entries(text).unwrap_err();
-            assert!(reason.contains(hint), "{reason}");
-        }
     }
 
     #[test]

@@ -192,9 +192,7 @@ mod tests {
     #[test]
     fn unusable_content_is_explained_and_not_quoted() {
         for (content, cause) in [
-            (&b"hunter2\n\xe9"[..], "line 2 is not valid UTF-8"),
-            (b"h\0u\0", "UTF-16 without a byte order mark"),
-            (b"\xff\xfeh\0u", "not valid UTF-16"),
+            (&b"hunter2\n\xe9"[..], "line 2 is not UTF-8 text"),
             (&b"hunter2".repeat(40_000), "limit of 256 KiB"),
         ] {
             let message = resolve_file(content).unwrap_err().annotated_reference();

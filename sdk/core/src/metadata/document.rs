@@ -13,7 +13,10 @@ use super::{
     java, json,
     properties::Properties,
 };
-use crate::metadata::json_tree::{Map, Value, parse_object};
+use crate::{
+    metadata::json_tree::{Map, Value, parse_object},
+    text::has_wide_mark,
+};
 
 /// The largest node data accepted, in bytes. `ZooKeeper`'s own limit is about 1 MiB.
 pub const MAX_SIZE: usize = 256 * 1024;
@@ -89,8 +92,8 @@ impl Document {
         if data.trim_ascii().is_empty() {
             return Ok(None);
         }
-        if let Some(encoding) = wide_encoding(data) {
-            return Err(MetaError::Encoding { path: path.to_owned(), encoding });
+        if is_wide(data) {
+            return Err(MetaError::Encoding { path: path.to_owned() });
         }
         let text = data.strip_prefix(BYTE_ORDER_MARK).unwrap_or(data);
         let body = match text.trim_ascii_start() {
@@ -321,15 +324,10 @@ impl fmt::Debug for Document {
     }
 }
 
-/// Detects UTF-16 and UTF-32 by the byte order mark, or by the zero bytes of leading ASCII characters.
-fn wide_encoding(data: &[u8]) -> Option<&'static str> {
-    match data {
-        [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] | [_, 0, 0, 0, ..] | [0, 0, 0, _, ..] => {
-            Some("UTF-32")
-        }
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, _, 0, ..] | [0, _, 0, _, ..] => Some("UTF-16"),
-        _ => None,
-    }
+/// Returns whether a node is UTF-16 or UTF-32. Without a byte order mark, its first character has a zero byte.
+/// Almost any bytes are valid `.properties`, so such a node would otherwise read as an entry without fields.
+fn is_wide(data: &[u8]) -> bool {
+    has_wide_mark(data) || matches!(data, [0, ..] | [_, 0, ..])
 }
 
 fn syntax_error(path: &str, format: Format, reason: impl fmt::Display) -> MetaError {
@@ -339,9 +337,8 @@ fn syntax_error(path: &str, format: Format, reason: impl fmt::Display) -> MetaEr
 /// An edit can change how the text starts. A comment line then keeps it from being read in another format or encoding.
 fn encode_properties(properties: &Properties) -> Vec<u8> {
     let data = properties.encode();
-    let is_ambiguous = wide_encoding(&data).is_some()
-        || data.starts_with(BYTE_ORDER_MARK)
-        || data.trim_ascii_start().starts_with(b"{");
+    let is_ambiguous =
+        is_wide(&data) || data.starts_with(BYTE_ORDER_MARK) || data.trim_ascii_start().starts_with(b"{");
     if is_ambiguous { [b"#\n", &data[..]].concat() } else { data }
 }
 

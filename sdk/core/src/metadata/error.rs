@@ -59,12 +59,10 @@ pub enum MetaError {
         accepted: String,
     },
     /// The data is in an encoding that neither this SDK nor ZMS reads.
-    #[error("{path}: the data is encoded as {encoding}; save it as UTF-8")]
+    #[error("{path}: the data is encoded as UTF-16 or UTF-32; save it as UTF-8")]
     Encoding {
         /// The node's path.
         path: String,
-        /// The encoding detected.
-        encoding: &'static str,
     },
     /// ZMS's console may have erased settings of the entry, and they cannot be recovered.
     #[error("{path}: {reason}")]

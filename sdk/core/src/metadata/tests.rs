@@ -111,16 +111,16 @@ fn a_byte_order_mark_is_skipped_and_removed_by_the_first_change() {
 }
 
 #[test]
-fn utf_16_and_utf_32_are_named_in_the_error() {
+fn utf_16_and_utf_32_are_refused() {
     for text in ["bootAddr=h:1", "\u{feff}bootAddr=h:1", r#"{"schema":1}"#, "\u{feff}{}"] {
-        let encoded: [(&str, Vec<u8>); 4] = [
-            ("UTF-16", text.encode_utf16().flat_map(u16::to_le_bytes).collect()),
-            ("UTF-16", text.encode_utf16().flat_map(u16::to_be_bytes).collect()),
-            ("UTF-32", text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect()),
-            ("UTF-32", text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect()),
+        let encoded: [Vec<u8>; 4] = [
+            text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            text.chars().map(u32::from).flat_map(u32::to_le_bytes).collect(),
+            text.chars().map(u32::from).flat_map(u32::to_be_bytes).collect(),
         ];
-        for (encoding, data) in encoded {
-            let expected = MetaError::Encoding { path: CLUSTER.to_owned(), encoding };
+        for data in encoded {
+            let expected = MetaError::Encoding { path: CLUSTER.to_owned() };
             assert_eq!(ClusterMeta::parse(CLUSTER, &data), Err(expected));
         }
     }
@@ -128,7 +128,7 @@ fn utf_16_and_utf_32_are_named_in_the_error() {
 
 #[test]
 fn an_edited_entry_with_zero_bytes_stays_readable() {
-    for data in [&b"\0#\0"[..], b"\xef\xbb\xbf\0\0\0\0\0!"] {
+    for data in [&b"\xef\xbb\xbf\0#\0"[..], b"\xef\xbb\xbf\0\0\0\0\0!"] {
         let mut meta = ClusterMeta::parse(CLUSTER, data).unwrap().unwrap();
         meta.kafka_id = Some("id".to_owned());
         assert_eq!(ClusterMeta::parse(CLUSTER, &meta.encode()).unwrap().unwrap().kafka_id, meta.kafka_id);

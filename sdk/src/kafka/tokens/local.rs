@@ -82,7 +82,10 @@ fn run(line: &str, cluster: &ClusterName, timeout: Duration) -> io::Result<Strin
 
 fn await_output(child: &mut Child, timeout: Duration) -> io::Result<String> {
     let stdout = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
-    let read = move || io::read_to_string(stdout.take(MAX_BYTES + 1));
+    let read = move || {
+        let mut output = Vec::new();
+        stdout.take(MAX_BYTES + 1).read_to_end(&mut output).map(|_| output)
+    };
     let reader = thread::Builder::new().name("zms-token".to_owned()).spawn(read)?;
     let started = Instant::now();
     while !reader.is_finished() || child.try_wait()?.is_none() {
@@ -96,7 +99,7 @@ fn await_output(child: &mut Child, timeout: Duration) -> io::Result<String> {
         return Err(io::Error::other(format!("it printed more than {} KiB", MAX_BYTES >> 10)));
     }
     let status = child.wait()?;
-    if status.success() { Ok(output) } else { Err(io::Error::other(status.to_string())) }
+    if status.success() { user_file::decode(&output) } else { Err(io::Error::other(status.to_string())) }
 }
 
 /// A token with its details. The response of an OAuth token endpoint has this form too.

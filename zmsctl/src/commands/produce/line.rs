@@ -1,5 +1,6 @@
 //! Turns lines of stdin into messages.
 
+use zms_core::text::has_wide_mark;
 use zms_sdk::Message;
 
 use super::{InputFormat, ProduceArgs, json::JsonArgs};
@@ -65,13 +66,12 @@ impl LineParser {
 
 /// Refuses text that cannot be split into lines at LF bytes.
 fn check_encoding(first_line: &[u8]) -> Result<(), CommandError> {
-    let (problem, fix) = match first_line {
-        [0xFF, 0xFE, 0, 0, ..] | [0, 0, 0xFE, 0xFF, ..] => ("is UTF-32", "iconv -f UTF-32 -t UTF-8"),
-        [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => ("is UTF-16", "iconv -f UTF-16 -t UTF-8"),
-        line if str::from_utf8(line).is_ok_and(|text| text.contains('\r')) => {
-            ("has lines that end in CR without LF", r"tr '\r' '\n'")
-        }
-        _ => return Ok(()),
+    let (problem, fix) = if has_wide_mark(first_line) {
+        ("is UTF-16 or UTF-32", "iconv -f UTF-16 -t UTF-8")
+    } else if str::from_utf8(first_line).is_ok_and(|text| text.contains('\r')) {
+        ("has lines that end in CR without LF", r"tr '\r' '\n'")
+    } else {
+        return Ok(());
     };
     Err(CommandError::Usage(format!(
         "stdin {problem}; nothing was sent. Convert it with `{fix}`, or add --verbatim"
@@ -97,7 +97,7 @@ mod tests {
         for (line, problem) in [
             (&b"\xFF\xFEa\0"[..], "UTF-16"),
             (b"\xFE\xFF\0a\0", "UTF-16"),
-            (b"\xFF\xFE\0\0a\0\0\0", "UTF-32"),
+            (b"\0\0\xFE\xFF\0\0\0a", "UTF-32"),
             (b"one\rtwo\r", "CR without LF"),
         ] {
             assert!(

@@ -70,13 +70,14 @@ impl Password {
 }
 
 fn read_file(path: &Path) -> Result<String, String> {
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_string(&mut text));
+    let mut bytes = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(MAX_BYTES + 1).read_to_end(&mut bytes));
     if read.map_err(|error| error.to_string())? as u64 > MAX_BYTES {
         return Err(format!("it has more than {MAX_BYTES} bytes"));
     }
+    let text = zms_core::text::decode(&bytes).map_err(|error| format!("it is {error}"))?;
     // HTTP cannot carry white space at the ends of a token.
-    let password = text.trim_start_matches('\u{feff}').trim();
+    let password = text.trim();
     if password.is_empty() || password.contains(char::is_control) {
         return Err("it must have one line that is not empty".to_owned());
     }

@@ -43,14 +43,11 @@ impl RegistryFile {
     /// file whose plan would need more than 1 GiB of memory.
     pub(crate) fn parse(data: &[u8], is_limited: bool) -> Result<Self, Vec<Fault>> {
         let refuse = |line, message: &str| vec![Fault { line, message: message.to_owned() }];
-        let text = str::from_utf8(data).map_err(|error| {
-            let line = data[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-            refuse(line, "not UTF-8; save the file in that encoding")
-        })?;
+        let text = zms_core::text::decode(data).map_err(|error| refuse(error.line, &error.to_string()))?;
         let mut parser = Parser { lines: Lines::of("", 1), faults: Vec::new() };
         let mut file = Self::default();
         let (mut first_line, mut is_empty, mut memory) = (1, true, 0);
-        for Part { text, tokens, is_cut } in parts::split(text.trim_start_matches('\u{feff}'), is_limited) {
+        for Part { text, tokens, is_cut } in parts::split(&text, is_limited) {
             let text = text.replace("\r\n", "\n");
             parser.lines = Lines::of(&text, first_line);
             first_line = parser.lines.at(text.len());
