@@ -35,17 +35,9 @@ pub(crate) fn insert_bytes(object: &mut Map<String, Value>, name: &str, bytes: O
     let (name, value) = match bytes.map(|bytes| (bytes, std::str::from_utf8(bytes))) {
         None => (name.to_owned(), Value::Null),
         Some((_, Ok(text))) => (name.to_owned(), text.into()),
-        Some((bytes, Err(_))) => (format!("{name}Hex"), hex(bytes).into()),
+        Some((bytes, Err(_))) => (format!("{name}Hex"), hex::encode(bytes).into()),
     };
     object.insert(name, value);
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        // Writing to a string cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 /// Lists the first five names and counts the rest: `a, b, c, d, e and 3 more`.

@@ -109,22 +109,14 @@ fn take_bytes(object: &mut Map<String, Value>, name: &str) -> Result<Option<Vec<
         (Some(_), None) => {
             Err(format!("{name} must be a string or null (jq's `tojson` turns a value into a string)"))
         }
-        (None, Some(hex)) => {
-            let bytes = hex.as_str().and_then(from_hex);
+        (None, Some(digits)) => {
+            let bytes = digits.as_str().and_then(|digits| hex::decode(digits).ok());
             bytes.map(Some).ok_or_else(|| {
                 format!("{name}Hex must be a string with two hexadecimal digits for each byte")
             })
         }
         (Some(_), Some(_)) => Err(format!("{name} and {name}Hex exclude each other")),
     }
-}
-
-fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digit = |byte: &u8| char::from(*byte).to_digit(16);
-    text.as_bytes()
-        .chunks(2)
-        .map(|pair| u8::try_from(digit(&pair[0])? * 16 + digit(pair.get(1)?)?).ok())
-        .collect()
 }
 
 fn refuse_rest(object: &Map<String, Value>) -> Result<(), String> {

@@ -142,24 +142,9 @@ pub fn nearest<'a>(known: impl Iterator<Item = &'a str>, name: &str) -> Option<&
     if name.len() > LONGEST {
         return None;
     }
-    let distance = |known: &str| distance(&name.to_lowercase(), &known.to_lowercase());
+    let distance = |known: &str| strsim::levenshtein(&name.to_lowercase(), &known.to_lowercase());
     let (distance, known) = known.map(|known| (distance(known), known)).min()?;
     (distance <= 2.min(known.len() / 3)).then_some(known)
-}
-
-/// Returns the Levenshtein distance.
-fn distance(one: &str, other: &str) -> usize {
-    let mut row: Vec<usize> = (0..=other.chars().count()).collect();
-    for (i, a) in one.chars().enumerate() {
-        let mut diagonal = i;
-        row[0] = i + 1;
-        for (j, b) in other.chars().enumerate() {
-            let exchanged = diagonal + usize::from(a != b);
-            diagonal = row[j + 1];
-            row[j + 1] = exchanged.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[other.chars().count()]
 }
 
 /// Returns whether a property's value must not be stored in the registry in plain text.
@@ -519,15 +504,6 @@ mod tests {
         assert!(message.contains("maxPollInterval, sessionTimeout"), "{message}");
         for far in ["no.such.thing", &"linger".repeat(20)] {
             assert!(!reason(Scope::Cluster, far).contains("did you mean"));
-        }
-    }
-
-    #[test]
-    fn distance_counts_single_character_edits() {
-        for (one, other, expected) in
-            [("", "", 0), ("a", "", 1), ("", "ab", 2), ("linger", "lingr", 1), ("kitten", "sitting", 3)]
-        {
-            assert_eq!((distance(one, other), distance(other, one)), (expected, expected), "{one} {other}");
         }
     }
 
