@@ -83,7 +83,7 @@ mod tests {
         assert_eq!(parse_duration("90s"), Ok(Duration::from_secs(90)));
         assert_eq!(parse_duration("1min 1.5s"), Ok(Duration::from_millis(61_500)));
         assert_eq!(parse_duration("500ms"), Ok(Duration::from_millis(500)));
-        for invalid in ["", "5", "s", "-1s", "0s", "1 week", "9999h"] {
+        for invalid in ["", "5", "s", "-1s", "0s", "1 month", "9999h"] {
             assert!(parse_duration(invalid).is_err(), "{invalid}");
         }
     }

@@ -129,7 +129,8 @@ impl<T: Clone> Key<T> {
             ValueType::Flag(_) => "true or false".to_owned(),
             ValueType::Count(min, max, _) => format!("a number from {min} to {max}"),
             ValueType::Size(min, max, _) => {
-                format!("a size such as 512KiB or 32MiB, from {} to {}", size(min), size(max))
+                let [min, max] = [min, max].map(|bytes| input::format_size(bytes as u64));
+                format!("a size such as 512KiB or 32MiB, from {min} to {max}")
             }
             ValueType::Time(min, max, _) => {
                 format!("a duration such as 20ms, 5s or 2m, from {} to {}", time(min), time(max))
@@ -138,17 +139,9 @@ impl<T: Clone> Key<T> {
     }
 }
 
-fn size(bytes: usize) -> String {
-    let units = [(30, "GiB"), (20, "MiB"), (10, "KiB")];
-    let unit = units.into_iter().find(|(shift, _)| bytes > 0 && bytes.trailing_zeros() >= *shift);
-    unit.map_or_else(|| format!("{bytes}B"), |(shift, unit)| format!("{}{unit}", bytes >> shift))
-}
-
 fn time(duration: Duration) -> String {
-    let millis = duration.as_millis();
-    let units = [(3_600_000, "h"), (60_000, "m"), (1_000, "s")];
-    let unit = units.into_iter().find(|(length, _)| millis > 0 && millis.is_multiple_of(*length));
-    unit.map_or_else(|| format!("{millis}ms"), |(length, unit)| format!("{}{unit}", millis / length))
+    let text = u64::try_from(duration.as_millis()).ok().and_then(input::format_millis);
+    text.unwrap_or_else(|| format!("{duration:?}"))
 }
 
 #[cfg(test)]

@@ -1,59 +1,68 @@
-//! Parses values as users type them in files, environment variables and flags.
+//! Parses and formats values as users type them in files, environment variables and flags.
 //!
 //! The registry has a narrower grammar ([`property::parse_duration`]) that every client version must be able to read.
 //! [`registry_value`] converts to it.
 
 use std::time::Duration;
 
+use bytesize::ByteSize;
+use jiff::{
+    Span, SpanRelativeTo, SpanRound, Unit,
+    fmt::friendly::{Spacing, SpanParser, SpanPrinter},
+};
+
 use crate::metadata::property;
 
 /// Parses a duration such as `20ms`, `1.5s`, `5 min` or `1h30m`. It must be a whole number of milliseconds, and every
-/// number but a lone `0` needs a unit.
+/// number but a lone `0` needs a unit. A day has 24 hours. Months and years have no fixed length, and are refused.
 pub fn duration(text: &str) -> Option<Duration> {
-    let mut rest = text.trim();
-    if rest == "0" {
+    let text = text.trim().to_ascii_lowercase();
+    if text == "0" {
         return Some(Duration::ZERO);
     }
-    let mut total: u64 = 0;
-    loop {
-        let term = Quantity::take(&mut rest)?;
-        let factor = match term.unit.as_str() {
-            "ms" | "msec" | "msecs" | "millis" | "millisecond" | "milliseconds" => 1,
-            "s" | "sec" | "secs" | "second" | "seconds" => 1_000,
-            "m" | "min" | "mins" | "minute" | "minutes" => 60_000,
-            "h" | "hr" | "hrs" | "hour" | "hours" => 3_600_000,
-            "d" | "day" | "days" => 86_400_000,
-            _ => return None,
-        };
-        total = total.checked_add(term.exact(factor)?)?;
-        if rest.is_empty() {
-            return Some(Duration::from_millis(total));
-        }
+    // jiff takes a comma for a decimal point, so `1,000ms` would be one millisecond.
+    if text.contains(',') {
+        return None;
     }
+    let span = SpanParser::new().parse_span(&text).ok()?;
+    let duration = Duration::try_from(span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?).ok()?;
+    duration.subsec_nanos().is_multiple_of(1_000_000).then_some(duration)
+}
+
+/// Formats milliseconds as `7d` or `10m4s800ms`, which [`duration`] reads back exactly. Returns `None` for
+/// more than about 20,000 years.
+pub fn format_millis(millis: u64) -> Option<String> {
+    let span = Span::new().try_milliseconds(i64::try_from(millis).ok()?).ok()?;
+    let span = span.round(SpanRound::new().largest(Unit::Day).days_are_24_hours()).ok()?;
+    let mut text = String::new();
+    SpanPrinter::new().spacing(Spacing::None).print_span(&span, jiff::fmt::StdFmtWrite(&mut text)).ok()?;
+    Some(text)
 }
 
 /// Parses a size into bytes, rounding down. `32MiB` and `32Mi` are powers of 1024, `32MB` and `32M` powers of 1000.
 pub fn size(text: &str) -> Option<u64> {
-    let quantity = Quantity::parse(text)?;
-    let factor = match quantity.unit.strip_suffix('b').unwrap_or(&quantity.unit) {
-        "" | "byte" | "bytes" => return quantity.integer(),
-        "k" => 1_000,
-        "m" => 1_000_000,
-        "g" => 1_000_000_000,
-        "t" => 1_000_000_000_000,
-        "ki" => 1 << 10,
-        "mi" => 1 << 20,
-        "gi" => 1 << 30,
-        "ti" => 1 << 40,
-        _ => return None,
-    };
-    quantity.rounded_down(factor)
+    let text = text.trim();
+    // `65.000` may mean sixty-five thousand.
+    let is_fraction_of_bytes =
+        text.contains('.') && !text.trim_end_matches(['b', 'B']).ends_with(char::is_alphabetic);
+    let ByteSize(bytes) = text.parse().ok()?;
+    // bytesize saturates.
+    let has_overflowed = bytes == u64::MAX;
+    (!is_fraction_of_bytes && !has_overflowed).then_some(bytes)
+}
+
+/// Formats a size as `10GiB` or `2.5GB` if [`size`] reads that back exactly, and as a plain number otherwise.
+pub fn format_size(bytes: u64) -> String {
+    let (binary, decimal) = (ByteSize(bytes).display().iec(), ByteSize(bytes).display().si());
+    let rounded =
+        [format!("{binary:.0}"), format!("{decimal:.0}"), format!("{binary:.1}"), format!("{decimal:.1}")];
+    let exact = rounded.into_iter().find(|text| size(text) == Some(bytes));
+    exact.map_or_else(|| bytes.to_string(), |text| text.replace(' ', ""))
 }
 
 /// Parses a whole number such as `50000` or `50_000`.
 pub fn count(text: &str) -> Option<u64> {
-    let text = text.trim();
-    Quantity::parse(text.strip_prefix('+').unwrap_or(text)).filter(|it| it.unit.is_empty())?.integer()
+    text.trim().replace('_', "").parse().ok()
 }
 
 /// Parses `true`, `yes`, `on` or `1`, and their opposites, in any case.
@@ -96,52 +105,6 @@ pub fn registry_value(name: &str, value: &str) -> String {
     rewritten.unwrap_or_else(|| value.to_owned())
 }
 
-/// The decimal number `digits / scale` with its unit in lower case.
-struct Quantity {
-    digits: u128,
-    scale: u128,
-    unit: String,
-}
-
-impl Quantity {
-    fn parse(text: &str) -> Option<Self> {
-        let mut rest = text.trim();
-        Self::take(&mut rest).filter(|_| rest.is_empty())
-    }
-
-    /// Removes one quantity from the start of `rest`.
-    fn take(rest: &mut &str) -> Option<Self> {
-        let number = take_while(rest, |c| c.is_ascii_digit() || c == '.' || c == '_').replace('_', "");
-        let (whole, fraction) = number.split_once('.').unwrap_or((&number, ""));
-        Some(Self {
-            digits: format!("{whole}{fraction}").parse().ok()?,
-            scale: 10_u128.checked_pow(fraction.len().try_into().ok()?)?,
-            unit: take_while(rest, char::is_alphabetic).to_ascii_lowercase(),
-        })
-    }
-
-    /// Rejects any fraction: `50.000` may mean fifty thousand.
-    fn integer(&self) -> Option<u64> {
-        self.rounded_down(1).filter(|_| self.scale == 1)
-    }
-
-    fn exact(&self, factor: u128) -> Option<u64> {
-        let is_whole = self.digits.checked_mul(factor)?.is_multiple_of(self.scale);
-        self.rounded_down(factor).filter(|_| is_whole)
-    }
-
-    fn rounded_down(&self, factor: u128) -> Option<u64> {
-        (self.digits.checked_mul(factor)? / self.scale).try_into().ok()
-    }
-}
-
-/// Removes and returns the matching prefix, and skips the whitespace after it.
-fn take_while<'a>(rest: &mut &'a str, matches: impl Fn(char) -> bool) -> &'a str {
-    let (taken, left) = rest.split_at(rest.find(|c| !matches(c)).unwrap_or(rest.len()));
-    *rest = left.trim_start();
-    taken
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -157,7 +120,10 @@ mod tests {
             ("5min", 300_000, "300s"),
             ("10S", 10_000, "10s"),
             ("1 hour 30 minutes", 5_400_000, "5400s"),
-            (".5d", 43_200_000, "43200s"),
+            ("1h30m", 5_400_000, "5400s"),
+            ("1d", 86_400_000, "86400s"),
+            ("5M", 300_000, "300s"),
+            ("20MS", 20, "20ms"),
         ] {
             assert_eq!(duration(text), Some(Duration::from_millis(millis)), "{text}");
             assert_eq!(registry_value("linger", text), stored);
@@ -169,7 +135,9 @@ mod tests {
     fn sizes_have_decimal_and_binary_units() {
         for (text, bytes) in [
             ("512", 512),
-            ("512 bytes", 512),
+            ("512B", 512),
+            ("1KB", 1000),
+            ("1kib", 1024),
             ("32MB", 32_000_000),
             ("32M", 32_000_000),
             ("32Mi", 32 << 20),
@@ -183,6 +151,28 @@ mod tests {
     }
 
     #[test]
+    fn formatted_values_are_read_back_exactly() {
+        for (millis, text) in
+            [(0, "0s"), (604_800, "10m4s800ms"), (7_200_000, "2h"), (34_560_000_000, "400d")]
+        {
+            assert_eq!(format_millis(millis).unwrap(), text);
+            assert_eq!(duration(text), Some(Duration::from_millis(millis)));
+        }
+        assert_eq!(format_millis(u64::MAX), None);
+        for (bytes, text) in [
+            (0, "0B"),
+            (64 << 10, "64KiB"),
+            (1 << 40, "1TiB"),
+            (10_000_000_000, "10GB"),
+            (3 << 29, "1.5GiB"),
+            (1_048_588, "1048588"),
+        ] {
+            assert_eq!(format_size(bytes), text);
+            assert_eq!(size(text), Some(bytes));
+        }
+    }
+
+    #[test]
     fn ambiguous_and_oversized_values_are_rejected() {
         for text in [
             "",
@@ -190,6 +180,9 @@ mod tests {
             "s",
             "1m30",
             "1,5s",
+            "1,000ms",
+            "2h ago",
+            "1y",
             "1 5s",
             "1.2.3s",
             "-1s",
@@ -199,7 +192,7 @@ mod tests {
         ] {
             assert_eq!(duration(text), None, "{text}");
         }
-        for text in ["", "MiB", "-1", "65.000", "1,5MB", "1M1K", "32Mbit", "99999999999999GiB"] {
+        for text in ["", "MiB", "-1", "65.000", "65.000 B", "1,5MB", "1M1K", "32Mbit", "99999999999999GiB"] {
             assert_eq!(size(text), None, "{text}");
         }
         for text in ["", "_", "50.000", "50,000", "50k", "-1"] {

@@ -5,35 +5,25 @@ use jiff::{
     fmt::temporal::Pieces,
 };
 
-/// Parses a time such as `2024-05-01T12:00:00Z` or `2024-05-01 20:00 +0800`. A date alone is midnight UTC. Fractions are
-/// truncated to milliseconds, and a leap second counts as the second after it. A time of day without a UTC offset is
-/// refused, because hosts would disagree about it.
+/// Parses a time such as `2024-05-01T12:00:00Z` or `2024-05-01 20:00+0800`. A date alone is midnight UTC, and
+/// fractions are truncated to milliseconds. A time of day without a UTC offset is refused, because hosts would
+/// disagree about it.
 pub(crate) fn parse_millis(text: &str) -> Option<i64> {
     // Without hyphens, a date cannot be told from an offset or a Unix timestamp.
-    if text.get(4..5) != Some("-") {
+    let has_hyphens = text.get(4..5) == Some("-");
+    // jiff reads second 60 as 59, which would start a consumer too early.
+    let is_leap_second = text.contains(":60");
+    if !has_hyphens || is_leap_second {
         return None;
     }
-    let text = normalize(text);
-    let pieces = Pieces::parse(&text).ok()?;
+    let pieces = Pieces::parse(text).ok()?;
     let (time, offset) = match pieces.time() {
         Some(time) => (time, pieces.to_numeric_offset()?.seconds()),
         None if pieces.time_zone_annotation().is_none() => (Time::midnight(), 0),
         None => return None,
     };
-    // jiff reads second 60 as 59.
-    let leap = i32::from(text.get(16..19) == Some(":60"));
     let local = pieces.date().to_datetime(time).duration_since(date(1970, 1, 1).at(0, 0, 0, 0));
-    Some(i64::try_from(local.as_millis()).ok()? + i64::from(leap - offset) * 1000)
-}
-
-/// Rewrites the forms that jiff refuses: `UTC`, a space before the offset, and fractions of over nine digits.
-fn normalize(text: &str) -> String {
-    let mut text = text.to_ascii_uppercase().replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
-    if let Some(start) = text.find('.').map(|dot| dot + 1) {
-        let digits = text[start..].bytes().take_while(u8::is_ascii_digit).count();
-        text.replace_range(start + digits.min(3)..start + digits, "");
-    }
-    text
+    Some(i64::try_from(local.as_millis()).ok()? - i64::from(offset) * 1000)
 }
 
 #[cfg(test)]
@@ -50,15 +40,12 @@ mod tests {
             ("2024-05-01T12:00:00Z", 1_714_564_800_000),
             ("2024-05-01t14:00:00.0019+02:00", 1_714_564_800_001),
             ("2024-05-01 06:30:00-05:30", 1_714_564_800_000),
-            ("2016-12-31T23:59:60Z", 1_483_228_800_000),
-            ("2024-05-01T12:00:00.123456789012Z", 1_714_564_800_123),
+            ("2024-05-01T12:00:00.123456789Z", 1_714_564_800_123),
             ("9999-12-31T23:59:59Z", 253_402_300_799_000),
             ("2024-05-01", 1_714_521_600_000),
             ("2024-05-01T12:00Z", 1_714_564_800_000),
             ("2024-05-01T20:00:00+0800", 1_714_564_800_000),
-            ("2024-05-01 20:00:00 +0800", 1_714_564_800_000),
             ("2024-05-01 20:00:00,5+08", 1_714_564_800_500),
-            ("2024-05-01 12:00:00 UTC", 1_714_564_800_000),
             ("2024-05-01T20:00+08:00[Asia/Shanghai]", 1_714_564_800_000),
         ] {
             assert_eq!(parse_millis(text), Some(millis), "{text}");
@@ -84,6 +71,7 @@ mod tests {
             "+024-05-01T12:00:00Z",
             "２０２４-05-01T12:00:00Z",
             "yesterday",
+            "2016-12-31T23:59:60Z",
         ] {
             assert_eq!(parse_millis(text), None, "{text}");
         }

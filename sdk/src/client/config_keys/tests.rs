@@ -77,11 +77,11 @@ linger = '5ms'
 [zookeper]
 connect = 'zk1'
 ";
-    let expected = "a duration such as 20ms, 5s or 2m, from 0ms to 1h";
+    let expected = "a duration such as 20ms, 5s or 2m, from 0s to 1h";
     assert_eq!(refused(file, &[("ZMS_PRODUCER_BUFFER", "lots")]), [
         format!("1: resolve_timeout = \"10\": expected {expected}"),
         "4: producer.topic_cap = \"101\": expected a number from 1 to 100".to_owned(),
-        "ZMS_PRODUCER_BUFFER: producer.buffer = \"lots\": expected a size such as 512KiB or 32MiB, from 64KiB to 1024GiB"
+        "ZMS_PRODUCER_BUFFER: producer.buffer = \"lots\": expected a size such as 512KiB or 32MiB, from 64KiB to 1TiB"
             .to_owned(),
         format!("7: consumer.drain_limit = \"3h\": expected {expected}"),
         "3: producer.bufer: unknown setting; did you mean buffer?".to_owned(),
@@ -164,7 +164,7 @@ fn a_client_certificate_needs_its_key_and_the_ca() {
 fn long_keys_and_values_are_shortened_in_errors() {
     let long = "é".repeat(5000);
     for (file, end) in [
-        (format!("resolve_timeout = 'x{long}'"), "from 0ms to 1h"),
+        (format!("resolve_timeout = 'x{long}'"), "from 0s to 1h"),
         (format!("['{}']\nx = 1", &long[..2000]), "consumer and group.NAME"),
         (format!("[producer.properties]\n'linger.ms' = '{long}'"), "expected a number"),
     ] {

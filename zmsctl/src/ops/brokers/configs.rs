@@ -1,23 +1,9 @@
 //! Reads and shows the values of Kafka's topic configs with units.
 
-use std::fmt::Write as _;
-
 use zms_core::metadata::input;
 
 /// Stands for -1 in a retention.
 const UNLIMITED: &str = "unlimited";
-const TIME_UNITS: [(u64, &str); 5] =
-    [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s"), (1, "ms")];
-/// In descending order.
-const SIZE_UNITS: [(u64, &str); 7] = [
-    (1 << 40, "TiB"),
-    (1_000_000_000_000, "TB"),
-    (1 << 30, "GiB"),
-    (1_000_000_000, "GB"),
-    (1 << 20, "MiB"),
-    (1_000_000, "MB"),
-    (1 << 10, "KiB"),
-];
 /// Kafka uses the largest numbers for "never".
 const LONGEST_MS: u64 = 100 * 365 * 86_400_000;
 
@@ -38,20 +24,10 @@ pub(crate) fn parse(name: &str, value: &str) -> String {
 pub(crate) fn shown(name: &str, value: &str) -> String {
     match (name.rsplit_once('.'), value.parse::<u64>()) {
         _ if is_retention(name) && value == "-1" => UNLIMITED.to_owned(),
-        (Some((_, "ms")), Ok(mut rest @ 1..LONGEST_MS)) => {
-            let mut text = String::new();
-            for (length, unit) in TIME_UNITS {
-                if rest >= length {
-                    let _ = write!(text, "{}{unit}", rest / length);
-                    rest %= length;
-                }
-            }
-            text
+        (Some((_, "ms")), Ok(millis @ 1..LONGEST_MS)) => {
+            input::format_millis(millis).unwrap_or_else(|| value.to_owned())
         }
-        (Some((_, "bytes")), Ok(bytes @ 1..)) => {
-            let unit = SIZE_UNITS.into_iter().find(|(size, _)| bytes.is_multiple_of(*size));
-            unit.map_or_else(|| value.to_owned(), |(size, unit)| format!("{}{unit}", bytes / size))
-        }
+        (Some((_, "bytes")), Ok(bytes @ 1..)) => input::format_size(bytes),
         _ => value.to_owned(),
     }
 }
