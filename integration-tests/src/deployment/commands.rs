@@ -58,7 +58,7 @@ impl Deployment {
             let record: Value = serde_json::from_str(&record).unwrap_or_default();
             if record["phase"] == "prepare" {
                 let ack = json!({ "id": record["id"], "round": record["round"], "phase": "prepare" });
-                self.register(path, &json!({ "proto": 3, "role": "producer", "ack": ack }).to_string());
+                self.register(path, &json!({ "proto": 5, "role": "producer", "ack": ack }).to_string());
             }
             record["phase"] == "fence"
         });

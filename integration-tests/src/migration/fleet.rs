@@ -107,7 +107,7 @@ impl Fleet {
         // This registration stands for a client that is slow to connect, and keeps the migration in
         // `prepare`.
         let late = format!("{}/late", path::topic(self.workload.topic()));
-        registry.register(&late, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
+        registry.register(&late, r#"{"proto":5,"role":"producer"}"#.into()).await.unwrap();
         let mut sick = self.start(name, SICK_ROLE).await;
         let coordinator = start.await;
         self.until_ready(&sick).await;

@@ -228,7 +228,7 @@ fn no_edit_strands_waiting_retries_or_breaks_a_link_unnoticed() {
     let report = fixture.run("doctor --topic retry.$T -o json").json();
     assert_diagnosed(&fixture, &report, "warning", "which none of its members reads");
     assert_contains(&report.to_string(), "Java consumers do not read a retry topic");
-    fixture.register(java, r#"{"proto":1,"role":"member","deadLetterTopic":"elsewhere"}"#);
+    fixture.register(java, r#"{"proto":5,"role":"member","deadLetterTopic":"elsewhere"}"#);
     let report = fixture.run("doctor --topic retry.$T -o json").json();
     assert_diagnosed(
         &fixture,

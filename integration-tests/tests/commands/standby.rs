@@ -8,10 +8,8 @@ use zms_integration_tests::{
     wait::{await_some, await_that},
 };
 
-const REPORTING: &str = r#"{"proto":4,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle",
+const REPORTING: &str = r#"{"proto":5,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle",
     "standby":{"cluster":"b","result":"usable"}}"#;
-const RELEASED: &str =
-    r#"{"proto":3,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle"}"#;
 
 /// Returns the reason why `topic show` does not call the topic protected.
 fn obstacle(deployment: &Deployment) -> Option<String> {
@@ -102,7 +100,7 @@ fn a_topic_is_protected_only_while_everything_that_a_failover_needs_is_there() {
     await_that("the topic is protected", || obstacle(&deployment).is_none());
 
     let too_old = "the client library of producer old is too old to try the standby";
-    deployment.register("/zms/topic/$T/old", RELEASED);
+    deployment.register("/zms/topic/$T/old", "");
     await_obstacle(too_old);
     deployment.register("/zms/topic/$T/second", REPORTING);
     let shown = deployment.run("topic show $T -o json --wait 60s").expect(0).json();

@@ -226,7 +226,7 @@ fn the_linked_topics_of_a_stopped_group_fail_over_with_their_topic_and_not_witho
     });
     let deployment = &topic.deployment;
     // A member is an idle producer of its retry topic, whereas no producer speaks for the quiet topic.
-    let idle = r#"{"proto":3,"role":"producer","probe":{"cluster":"a","reachable":false},"sends":"idle"}"#;
+    let idle = r#"{"proto":5,"role":"producer","probe":{"cluster":"a","reachable":false},"sends":"idle"}"#;
     deployment.register("/zms/topic/retry.$T-quiet/member", idle);
     let cluster = |name: &str| {
         let listed = deployment.run(&format!("topic list {name} --no-broker-checks -o json"));

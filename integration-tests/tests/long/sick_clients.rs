@@ -82,7 +82,7 @@ fn a_migration_names_a_producer_that_is_cut_off_and_ends_when_that_is_stopped() 
 fn a_producer_that_has_lost_the_registry_causes_one_pause_and_is_then_awaited_without_any() {
     let deployment = Deployment::new(Shared::get().a(), Shared::get().b(), "");
     let _healthy = producer(&deployment);
-    deployment.register("/zms/topic/$T/lost", r#"{"proto":4,"role":"producer"}"#);
+    deployment.register("/zms/topic/$T/lost", r#"{"proto":5,"role":"producer"}"#);
     let migration = deployment.start("");
     deployment.await_status(|status| status["phase"] == "prepare");
     // To the coordinator, a producer whose session has expired is like one without the SDK.
@@ -109,7 +109,7 @@ fn prepare_after_restarts(target: &KafkaCluster, signal: Signal, restarting: usi
     let deployment = Deployment::new(Shared::get().a(), target, "");
     deployment.done("group add $T --topic $T");
     let mut members: Vec<_> = (0..3).map(|_| deployment.consume(&deployment.topic)).collect();
-    deployment.register("/zms/topic/$T/late", r#"{"proto":1,"role":"producer"}"#);
+    deployment.register("/zms/topic/$T/late", r#"{"proto":5,"role":"producer"}"#);
     let _migration = deployment.start("");
     let is_preparing = || deployment.node("/zms/migration/$T").is_some_and(|it| it.contains("prepare"));
     await_that("the migration has started", is_preparing);

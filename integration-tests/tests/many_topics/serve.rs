@@ -14,7 +14,7 @@ use zms_sdk::spi::Registry;
 const TOPICS: usize = 1000;
 const WITH_STANDBY: usize = 100;
 const PRODUCERS_EACH: usize = 40;
-const PRODUCER: &str = r#"{"proto":4,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle",
+const PRODUCER: &str = r#"{"proto":5,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle",
     "standby":{"cluster":"b","result":"usable"}}"#;
 
 #[test]

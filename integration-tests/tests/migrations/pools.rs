@@ -39,7 +39,7 @@ fn a_rebalance_respects_groups_standbys_and_checks_and_resumes() {
     assert_eq!(pool.column("topics").map(f64::to_bits), [17.0, 0.0, 0.0].map(f64::to_bits));
 
     let silent = "/zms/topic/left/10.0.0.1||silent||1||now||1";
-    fixture.register(silent, r#"{"proto":1,"role":"producer"}"#);
+    fixture.register(silent, r#"{"proto":5,"role":"producer"}"#);
     let killed = fixture.background(&format!("{rebalance} --max-moves 1"));
     await_that("the linked topics have started", || {
         ["left", "right"]

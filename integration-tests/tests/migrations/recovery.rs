@@ -6,7 +6,7 @@ use rdkafka::{
     client::DefaultClientContext,
 };
 use zms_core::migration::{
-    PROTO, Phase, Record,
+    Phase, Record,
     registration::{RegistrationData, Role},
 };
 use zms_integration_tests::{
@@ -90,7 +90,7 @@ impl RecoverySteps for Deployment {
     }
 
     fn block(&self) {
-        let data = RegistrationData { proto: PROTO, ..RegistrationData::new(Role::Producer) }.to_json();
+        let data = RegistrationData::new(Role::Producer).to_json();
         self.register(BLOCKER, &data);
     }
 

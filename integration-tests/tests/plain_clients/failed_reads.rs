@@ -62,7 +62,7 @@ fn a_healthy_plan_has_no_unknown_result_and_states_its_limits_once() {
     let source = KafkaCluster::start(1).unwrap();
     let fixture = Deployment::new(&source, Shared::get().b(), "");
     fixture.produce("old\n");
-    fixture.register("/zms/topic/$T/service", r#"{"proto":3,"role":"producer"}"#);
+    fixture.register("/zms/topic/$T/service", r#"{"proto":5,"role":"producer"}"#);
     let plan = fixture.migrate("--plan").expect(0).stdout;
     assert_contains(&plan, " 0 unknown, 0 block");
     assert_eq!(plan.matches("unregistered producers beside registered ones").count(), 1, "{plan}");

@@ -110,7 +110,7 @@ fn fifty_groups_follow_a_wide_topic_between_distant_clusters() {
 #[test]
 fn start_offsets_precede_the_cutover_and_do_no_harm_after_an_abort() {
     let fixture = with_job();
-    fixture.register("/zms/topic/$T/silent", r#"{"proto":3,"role":"producer"}"#);
+    fixture.register("/zms/topic/$T/silent", r#"{"proto":5,"role":"producer"}"#);
     let migration = fixture.start("");
     await_that("the group has start offsets", || has_start_offsets(&fixture));
     assert_eq!(fixture.status()["phase"], "prepare");

@@ -105,9 +105,6 @@ fn bad_input_gets_a_clear_error() {
     fails(&format!("topic create {} --cluster r --partitions 1", "t".repeat(128)), "at most 127");
     fails(&format!("produce {} x --header h={}", site.name, "v".repeat(40_000)), "headers exceed");
     fails(&format!("topic grow {} --partitions 3", site.name), "partitions");
-    let producer = format!("/zms/topic/{}/10.0.0.7||checkout||0.1.1||2024-05-01T12:00:00.000||1", site.name);
-    site.operator.create_nodes(&[(&producer, r#"{"schema":1,"role":"producer","proto":3}"#)]);
-    fails(&format!("topic grow {} --partitions 9", site.name), "producers of version 0.1.1");
     site.operator.done(&["group", "add", &"g".repeat(121), "--topic", &site.name]);
     assert_contains(&site.operator.run_line("doctor").expect(20).stdout, "at most 120");
 

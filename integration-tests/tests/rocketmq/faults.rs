@@ -157,25 +157,6 @@ fn a_topic_accepts_writes_only_while_each_of_its_masters_responds() {
 }
 
 #[test]
-fn a_standby_is_refused_while_a_client_without_the_engine_is_registered() {
-    prepare();
-    // A standby must accept messages as large as the source does.
-    let source = KafkaCluster::builder().property("message.max.bytes", "65536").start().unwrap();
-    let site = Site::new("kafka", &source.bootstrap());
-    let operator = &site.operator;
-    let name = &site.name;
-    add_rocketmq(operator, "s", shared(RocketMqVersion::tested()[0]));
-    let producer = format!("/zms/topic/{name}/10.0.0.7||checkout||0.1.0||2024-05-01T12:00:00.000||1");
-    operator.create_nodes(&[(&producer, r#"{"schema":1,"role":"producer","proto":1}"#)]);
-
-    let refused = operator.run_line(&format!("topic set {name} --standby s --wait 60s")).expect(5);
-    assert_contains(&refused.stderr, "producers of version 0.1.0 (checkout");
-    operator.run_line(&format!("topic create {name} --cluster s --partitions 6 --wait 60s")).expect(0);
-    let plan = operator.run_line(&format!("topic migrate {name} --to s --mode forced --plan -o json"));
-    check(&plan.json(), "block", "producers of version 0.1.0 (checkout");
-}
-
-#[test]
 fn a_killed_members_queues_are_taken_over_when_its_locks_expire() {
     on_each_version(|version| {
         let site = Site::on(shared(version));

@@ -7,32 +7,27 @@ use zms_core::{
         name::{GroupName, TopicName},
         path,
     },
-    migration::{
-        registration::RegistrationName,
-        restore::{RESTORE_PROTO, Stray},
-    },
+    migration::{failover::ClientReport, registration::RegistrationName, restore::KeptRoute},
 };
 
 use super::{Admin, AdminError, LiveClient};
-use crate::registry::port::RegistryError;
 
-/// A client of one topic that may not follow the registry.
+/// A client of one topic that keeps its route instead of following the registry.
 #[derive(Debug, Clone)]
 pub struct StrayClient {
     /// The name of its registration.
     pub node: String,
     /// The group of a consumer.
     pub group: Option<GroupName>,
-    /// Why it may not follow.
-    pub reason: Stray,
+    /// The route that it keeps.
+    pub route: Box<KeptRoute>,
 }
 
 impl StrayClient {
     /// Returns a client from [`Admin::unlisted_clients`], if it uses `topic`.
     pub fn unlisted(client: &LiveClient, topic: &TopicName) -> Option<Self> {
-        let reason = client.stray(0)?;
-        let group = reason.kept_route().filter(|route| route.topic == *topic)?.group.clone();
-        Some(Self { node: client.node.clone(), group, reason })
+        let route = client.kept_route().filter(|route| route.topic == *topic)?;
+        Some(Self { node: client.node.clone(), group: route.group.clone(), route })
     }
 
     /// Names the client, as in `consumer billing-7 at 10.1.1.1 of group billing`.
@@ -46,21 +41,14 @@ impl StrayClient {
 
 impl fmt::Display for StrayClient {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.name(), self.reason)
+        write!(f, "{} {}", self.name(), self.route)
     }
 }
 
 impl LiveClient {
-    /// Returns whether this is an SDK client that would not notice a restore.
-    #[doc(hidden)]
-    pub fn predates_restores(&self) -> bool {
-        self.proto.is_some_and(|proto| proto < RESTORE_PROTO)
-    }
-
-    /// See [`Stray::of`].
-    #[doc(hidden)]
-    pub fn stray(&self, restored_at_ms: u64) -> Option<Stray> {
-        Stray::of(&self.node, self.data.as_ref()?.to_string().as_bytes(), restored_at_ms)
+    /// Returns the route that the client keeps, because it takes the registry for older than that route.
+    pub fn kept_route(&self) -> Option<Box<KeptRoute>> {
+        ClientReport::parse(self.data.as_ref()?.to_string().as_bytes()).kept_route
     }
 }
 
@@ -70,31 +58,6 @@ impl Admin {
     pub async fn unlisted_clients(&self) -> Result<Vec<LiveClient>, AdminError> {
         let names = self.store.registry.children(path::UNLISTED).await?.unwrap_or_default();
         self.store.clients_under(path::UNLISTED, names).await
-    }
-
-    /// Returns the time for [`LiveClient::stray`] of these `clients` of `topics`. It reads nothing unless one
-    /// of them is of an earlier version.
-    #[doc(hidden)]
-    pub async fn restored_at_ms(
-        &self,
-        clients: &[LiveClient],
-        topics: &[TopicName],
-    ) -> Result<u64, AdminError> {
-        if !clients.iter().any(LiveClient::predates_restores) {
-            return Ok(0);
-        }
-        let mut latest = match self.store.registry.created_at_ms(path::CLUSTERS).await {
-            Err(RegistryError::Denied { .. }) => 0,
-            created => created?.unwrap_or(0),
-        };
-        for topic in topics {
-            match self.store.record(topic).await {
-                // No client follows such a record, and other checks report it.
-                Err(AdminError::Unreadable(_)) => {}
-                record => latest = latest.max(record?.map_or(0, |record| record.repaired_at_ms())),
-            }
-        }
-        Ok(latest)
     }
 
     /// Returns the stray clients among the producers of `topic`, or among its consumers in `group`, and
@@ -109,21 +72,20 @@ impl Admin {
         let names = self.store.registry.children(&parent).await?.unwrap_or_default();
         let mut clients = self.store.clients_under(&parent, names).await?;
         // A member that keeps its route may consume another topic than the one that the entry names.
-        let is_of_topic = |client: &LiveClient| match client.stray(0) {
-            Some(Stray::Keeps(route)) => route.topic == *topic,
-            _ => client.is_for_topic(topic),
+        let is_of_topic = |client: &LiveClient| match client.kept_route() {
+            Some(route) => route.topic == *topic,
+            None => client.is_for_topic(topic),
         };
         clients.retain(is_of_topic);
-        let restored_at_ms = self.restored_at_ms(&clients, std::slice::from_ref(topic)).await?;
         let stray = |client: &LiveClient| {
             Some(StrayClient {
                 node: client.node.clone(),
                 group: group.cloned(),
-                reason: client.stray(restored_at_ms)?,
+                route: client.kept_route()?,
             })
         };
         let strays: Vec<_> = clients.iter().filter_map(stray).collect();
-        let has_others = strays.iter().filter(|it| it.reason.kept_route().is_some()).count() < clients.len();
+        let has_others = strays.len() < clients.len();
         Ok((strays, has_others))
     }
 }

@@ -10,10 +10,7 @@ use zms_core::{
         name::{GroupName, TopicName},
         path,
     },
-    migration::{
-        registration::{RegistrationData, Role},
-        restore::RESTORE_PROTO,
-    },
+    migration::registration::{RegistrationData, Role},
     text::escaped,
     zmsctl,
 };
@@ -113,8 +110,7 @@ impl Zms {
             let topics: Vec<_> = named.iter().cloned().collect();
             direct.declare_group(&group, &topics).await.map_err(|_| ResolveError::Closed)?;
         }
-        let registration =
-            RegistrationData { proto: RESTORE_PROTO, broadcast, ..RegistrationData::new(Role::Member) };
+        let registration = RegistrationData { broadcast, ..RegistrationData::new(Role::Member) };
         let lease = self.inner.router.member(&group, registration.clone()).await?;
         let all = lease.topics();
         check_agreement(&group, named, &all)?;

@@ -117,7 +117,7 @@ pub enum AckStatus {
     Awaited,
     /// The phase needs no acknowledgement from the client.
     NotNeeded,
-    /// The client does not support migrations. It is a Java client or uses an older SDK.
+    /// The client does not support migrations. It is one of ZMS's Java clients.
     Impossible,
 }
 
@@ -278,8 +278,7 @@ fn clients(state: &ObservedState, record: Option<&Record>) -> Vec<ClientProgress
 }
 
 fn client_progress(node: &str, client: &Client, record: Option<&Record>, role: ClientRole) -> ClientProgress {
-    let participant = client.as_ref().filter(|client| client.takes_part());
-    let answer = match (participant, record) {
+    let answer = match (client, record) {
         (None, _) => AckStatus::Impossible,
         (Some(_), None) => AckStatus::NotNeeded,
         (Some(participant), Some(record)) => answer(participant, record, &role),

@@ -236,7 +236,7 @@ impl<'a> Reader<'a> {
         let fence = record.map(|record| &record.value).filter(|record| record.phase == Phase::Fence);
         let Some((wake, fence)) = self.wake.zip(fence) else { return Ok(producers) };
         let is_late = |data: &Bytes| {
-            let participant = RegistrationData::parse(data).filter(RegistrationData::takes_part);
+            let participant = RegistrationData::parse(data);
             participant.is_some_and(|data| !data.ack.is_some_and(|ack| ack.is_of(fence, AckPhase::Fence)))
         };
         let late_names = |read: &BTreeMap<String, Bytes>| -> Vec<String> {

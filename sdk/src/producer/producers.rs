@@ -12,10 +12,7 @@ use tokio::{
 };
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
-    migration::{
-        registration::{RegistrationData, Role},
-        restore::RESTORE_PROTO,
-    },
+    migration::registration::{RegistrationData, Role},
     routing::route::TopicRoute,
     stats::histogram::HistogramSnapshot,
     text::escaped,
@@ -328,7 +325,6 @@ impl TopicSink for Producers {
     fn registration(&self) -> RegistrationData {
         let timeout = self.shared.config.delivery_timeout();
         RegistrationData {
-            proto: RESTORE_PROTO,
             delivery_timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
             ..RegistrationData::new(Role::Producer)
         }

@@ -6,7 +6,7 @@ use zms_sdk::{GroupName, TopicName, admin::Admin};
 
 use crate::{
     error::CommandError,
-    ops::registry::clients::{TAKES_PART, rows},
+    ops::registry::clients::{JAVA, OUTDATED, rows},
     output::{print::note, view::View},
     text::plural,
 };
@@ -34,12 +34,20 @@ impl ClientsArgs {
             self.group = groups.iter().filter_map(|entry| GroupName::new(&entry.name).ok()).collect();
         }
         let rows = rows(admin, &self.topic, &self.group, all).await?;
-        let legacy = rows.iter().filter(|row| row.moves != TAKES_PART && row.stray.is_none()).count() as u64;
+        let legacy = rows.iter().filter(|row| row.moves == JAVA).count() as u64;
         if legacy > 0 {
             note(&format!(
                 "{} cannot take part in migrations, which blocks ordered mode; upgrade each such client, \
                  or see --mode strict and --legacy of `zmsctl topic migrate`",
                 plural(legacy, "client")
+            ));
+        }
+        let outdated = rows.iter().filter(|row| row.moves == OUTDATED).count() as u64;
+        if outdated > 0 {
+            note(&format!(
+                "upgrade {} to version 0.1.5 or later; until then, each topic of such a client can fail over, \
+                 but neither migrate nor grow",
+                plural(outdated, "client")
             ));
         }
         let strays = rows.iter().filter(|row| row.stray.is_some()).count() as u64;

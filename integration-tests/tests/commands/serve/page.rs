@@ -25,7 +25,7 @@ fn the_page_shows_a_blocked_migration_and_keeps_names_as_text() {
     fixture.produce("one\ntwo\nthree\n");
     // This producer never acknowledges, which blocks the migration.
     let silent = format!("/zms/topic/{topic}/10.0.0.1||{MARKUP}\u{202e}||1||2024-05-01T10:00:00||7");
-    fixture.operator.create_nodes(&[(&silent, r#"{"proto":1,"role":"producer"}"#)]);
+    fixture.operator.create_nodes(&[(&silent, r#"{"proto":5,"role":"producer"}"#)]);
     let _migration = fixture.start("");
     fixture.await_status(|status| status["phase"] == "prepare");
     fixture.operator.create_nodes(&[(&format!("/zms/topic/{MARKUP}"), "{")]);

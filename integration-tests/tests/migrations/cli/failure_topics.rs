@@ -13,7 +13,7 @@ use zms_integration_tests::{
 use zms_sdk::migration::{MigrationOptions, Migrator};
 
 /// A producer that never acknowledges a migration, which therefore stays in `prepare`.
-const SILENT: &str = r#"{"proto":3,"role":"producer"}"#;
+const SILENT: &str = r#"{"proto":5,"role":"producer"}"#;
 const NODE: &str = "10.0.0.1||silent||1||now||1";
 const TOPICS: [&str; 3] = ["$T", "retry.$T", "failed.$T"];
 

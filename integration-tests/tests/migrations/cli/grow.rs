@@ -52,7 +52,7 @@ fn acknowledge(fixture: &Deployment, phase: &str) {
     await_that(phase, || record(fixture)["phase"] == phase);
     let record = record(fixture);
     let ack = json!({ "id": record["id"], "round": record["round"], "phase": phase });
-    fixture.register(SCRIPTED, &json!({ "proto": 3, "role": "producer", "ack": ack }).to_string());
+    fixture.register(SCRIPTED, &json!({ "proto": 5, "role": "producer", "ack": ack }).to_string());
 }
 
 /// Two producers that take turns with every key. Each sends after the other's message is acknowledged.
@@ -220,7 +220,7 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
     let load = Producers::start(&fixture, &group.load());
     load.await_more_rounds();
 
-    fixture.register(SCRIPTED, r#"{"proto":3,"role":"producer"}"#);
+    fixture.register(SCRIPTED, r#"{"proto":5,"role":"producer"}"#);
     let mut killed = fixture.background(&format!("{GROW} --hold-limit 3s"));
     fixture.answer_until_paused(SCRIPTED);
     killed.signal(Signal::KILL);
@@ -307,7 +307,7 @@ fn a_plan_names_what_cannot_keep_order() {
 
     fixture.configure(fixture.source(), "cleanup.policy", "compact");
     fixture.register("/zms/topic/$T/java", "");
-    fixture.register("/zms/consumergroup/$T/released", r#"{"proto":1,"role":"member"}"#);
+    fixture.register("/zms/consumergroup/$T/zms", "");
     let consumer: Arc<BaseConsumer> =
         Arc::new(client(fixture.source()).set("group.id", fixture.expand("$T-plain")).create().unwrap());
     consumer.subscribe(&[&fixture.topic]).unwrap();
@@ -316,7 +316,7 @@ fn a_plan_names_what_cannot_keep_order() {
     await_that("the plain consumer has joined", || consumer.assignment().unwrap().count() == 2);
     let blocked = plan(5, "");
     assert_eq!(check(&blocked, "block", "is compacted")["overrideFlag"], "--accept-uncompacted-keys");
-    for words in ["java, a producer", "released, a consumer", "-plain is not registered"] {
+    for words in ["java, a producer", "zms, a consumer", "-plain is not registered"] {
         assert_eq!(check(&blocked, "block", words)["overrideFlag"], "--accept-unordered-clients");
     }
     fixture.run(GROW).expect(5);
@@ -340,7 +340,7 @@ fn an_abort_and_a_refused_request_leave_the_topic_as_it_was() {
     assert_eq!(fixture.node(RECORD), None);
 
     cluster.acls().add(&acl("Alter"));
-    fixture.register(SCRIPTED, r#"{"proto":3,"role":"producer"}"#);
+    fixture.register(SCRIPTED, r#"{"proto":5,"role":"producer"}"#);
     let aborted = fixture.background(GROW);
     await_that("the increase has started", || record(&fixture)["phase"] == "prepare");
     assert_contains(&fixture.done("migrate abort $T"), "has not grown");

@@ -205,7 +205,7 @@ fn status_names_a_blocking_client_and_the_migration_can_be_aborted() {
     let name = operator.topic_and_group("1");
     let silent = operator.connect();
     let node = format!("/zms/topic/{name}/10.0.0.1||silent||1||now||1");
-    block_on(silent.register(&node, r#"{"proto":1,"role":"producer"}"#.into())).unwrap();
+    block_on(silent.register(&node, r#"{"proto":5,"role":"producer"}"#.into())).unwrap();
     let coordinator = operator.migrate(&name, &[]);
     operator.await_phase(&name, "prepare");
     let status = operator.done(&["migrate", "status", &name]);

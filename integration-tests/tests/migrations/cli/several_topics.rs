@@ -197,7 +197,7 @@ fn the_same_command_completes_an_interrupted_migration_under_load() {
     let ledger = Ledger::new();
     let deployment = &ledger.deployment;
     let (instances, load) = ledger.under_load();
-    deployment.register(SILENT_PRODUCER, r#"{"proto":2,"role":"producer"}"#);
+    deployment.register(SILENT_PRODUCER, r#"{"proto":5,"role":"producer"}"#);
     let command = format!("topic migrate $T $T-pay --to b {QUICK}");
     let killed = deployment.background(&command);
     await_that("only the first topic has switched", || ledger.clusters() == "b,a");
@@ -219,7 +219,7 @@ fn a_group_keeps_consuming_after_one_of_its_migrations_is_aborted() {
     let ledger = Ledger::new();
     let deployment = &ledger.deployment;
     let ([one, two], load) = ledger.under_load();
-    deployment.register(SILENT_PRODUCER, r#"{"proto":2,"role":"producer"}"#);
+    deployment.register(SILENT_PRODUCER, r#"{"proto":5,"role":"producer"}"#);
     let together = deployment.background(&format!("topic migrate $T $T-pay --to b {QUICK}"));
     await_that("only the first topic has switched", || ledger.clusters() == "b,a");
     deployment.done("migrate abort $T-pay");

@@ -228,7 +228,7 @@ fn a_consumer_that_stops_with_nothing_to_read_causes_only_a_warning() {
     wait_for_no_lag(&fixture.operator, &fixture.expand("group lag $T"));
     // A producer that never answers keeps the migration in `prepare`.
     let producer = "/zms/topic/$T/127.0.0.1||silent||0.1.1||2026-01-01T00:00:00.000||1";
-    fixture.register(producer, r#"{"schema":1,"role":"producer","proto":3}"#);
+    fixture.register(producer, r#"{"schema":1,"role":"producer","proto":5}"#);
     let running = fixture.start("");
     fixture.await_status(|status| status["phase"] == "prepare");
     consumer.signal(rustix::process::Signal::TERM);

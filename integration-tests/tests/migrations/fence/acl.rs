@@ -62,7 +62,7 @@ fn an_aborted_rollback_restores_the_fence_and_a_completed_one_removes_it() {
     assert_eq!(fixture.write_as_user(), DENIED);
     assert_eq!(fixture.write_directly(), Err(RDKafkaErrorCode::MessageSizeTooLarge));
 
-    fixture.register(IDLE_PRODUCER, r#"{"proto":1,"role":"producer"}"#);
+    fixture.register(IDLE_PRODUCER, r#"{"proto":5,"role":"producer"}"#);
     let rollback = fixture.start_migration("--to a");
     fixture.await_status_text("is not ready for the target");
     drop(rollback);

@@ -130,7 +130,7 @@ impl PausedCopy for Deployment {
         drop(self.start_slow_copy(&format!("--mode {mode} --hold-limit 60s")));
 
         let ack = serde_json::json!({ "id": self.status()["id"], "phase": "prepare" });
-        let data = serde_json::json!({ "proto": 1, "role": "producer", "ack": ack }).to_string();
+        let data = serde_json::json!({ "proto": 5, "role": "producer", "ack": ack }).to_string();
         self.register("/zms/topic/$T/slow", &data);
         let running = self.resume(FAST);
         self.answer_until_paused("/zms/topic/$T/slow");

@@ -27,15 +27,11 @@ fn every_plan_counts_the_history_and_a_compacted_topic_needs_a_decision() {
 }
 
 #[test]
-fn clients_that_are_too_old_block_the_copy_by_name() {
+fn a_java_producer_blocks_the_copy_by_name() {
     let fixture = deployment(&[]);
-    let group = zms_sdk::GroupName::new(fixture.new_group("")).unwrap();
-    let member = format!("{}/old-sdk", zms_core::metadata::path::group(&group));
-    fixture.register(&member, r#"{"proto":1,"role":"member"}"#);
     fixture.register("/zms/topic/$T/java", "");
     let refused = fixture.copy("--legacy").wait();
-    assert_fails_with(&refused, &format!("consumer old-sdk of group {group} is too old"));
-    assert_fails_with(&refused, "producer java is too old");
+    assert_fails_with(&refused, "producer java is a Java client");
     fixture.start("--legacy --plan").wait().expect(0);
 }
 

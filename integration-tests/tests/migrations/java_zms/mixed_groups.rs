@@ -120,18 +120,6 @@ fn a_member_that_is_rejected_during_a_rebalance_chooses_again() {
 }
 
 #[test]
-fn members_switch_for_a_rollback_and_new_members_follow() {
-    let group = Group::new(Shared::oldest(), "properties");
-    let members = [group.sdk(), group.sdk()];
-    group.await_members(2, "range");
-    let _released = group.released();
-    group.await_members(3, COOPERATIVE);
-    let upgraded = group.sdk();
-    group.await_members(4, COOPERATIVE);
-    members.iter().chain([&upgraded]).for_each(stop);
-}
-
-#[test]
 fn the_assignor_of_the_source_is_used_on_the_target() {
     let mut group = Group::new(Shared::get().a(), "json");
     let plain = group.rdkafka(None);

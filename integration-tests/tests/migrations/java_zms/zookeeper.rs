@@ -122,7 +122,7 @@ fn a_migration_survives_a_settings_sync_and_rechecks_the_target_format() {
     let fixture = deployment_on(&server);
     fixture.done("topic add $T --cluster a --producer linger=7ms");
     fixture.done("group add $T --topic $T --consumer sessionTimeout=10s");
-    fixture.register("/zms/topic/$T/unready", r#"{"proto":1,"role":"producer"}"#);
+    fixture.register("/zms/topic/$T/unready", r#"{"proto":5,"role":"producer"}"#);
     let migration = fixture.start("");
     fixture.await_status(|status| status["phase"] == "prepare");
     drop(migration);

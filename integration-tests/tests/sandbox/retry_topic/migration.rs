@@ -77,7 +77,7 @@ async fn they_follow_a_resumed_migration() {
     let orders = "orders".parse().unwrap();
     let registry = sandbox.admin().registry();
     let silent = "/zms/topic/orders/silent";
-    registry.register(silent, r#"{"proto":3,"role":"producer"}"#.into()).await.unwrap();
+    registry.register(silent, r#"{"proto":5,"role":"producer"}"#.into()).await.unwrap();
     let mut run = sandbox.migrator().start(&orders, to_b());
     while within("progress", run.changed()).await.unwrap().phase != Phase::Prepare {}
     run.stop().await.unwrap();

@@ -185,7 +185,7 @@ fn a_running_service_is_secured_and_migrates_although_its_first_coordinator_dies
     // This producer never pauses, so the coordinator dies while the service is paused.
     let silent = "/zms/topic/$T/silent";
     fixture.done(&format!("{OPERATOR} topic allow-java $T"));
-    fixture.register(silent, r#"{"proto":3,"role":"producer"}"#);
+    fixture.register(silent, r#"{"proto":5,"role":"producer"}"#);
     let mut coordinator = fixture.start(&format!("{OPERATOR} --hold-limit 8s"));
     fixture.answer_until_paused(silent);
     coordinator.kill();

@@ -78,7 +78,7 @@ mod tests {
             ranges.insert(partition, offsets);
         }
         let json = producer().to_json_with(&ranges);
-        assert_eq!(json, r#"{"proto":0,"role":"producer","ackedRanges":[[0,0,1],[3,1000,3,2,1]]}"#);
+        assert_eq!(json, r#"{"proto":5,"role":"producer","ackedRanges":[[0,0,1],[3,1000,3,2,1]]}"#);
         assert_eq!(parse_acked_ranges(json.as_bytes()), ranges);
         assert_eq!(RegistrationData::parse(json.as_bytes()), Some(producer()));
     }

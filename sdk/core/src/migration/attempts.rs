@@ -11,10 +11,6 @@ const FIELD: &str = "attempts";
 const MAX_NAMES: usize = 5;
 const MAX_NAME_CHARS: usize = 80;
 
-/// The protocol version of clients that answer a readiness check only when their earlier sends have ended,
-/// and that try their topic's standby.
-pub const CHECK_PROTO: u32 = 4;
-
 /// The notes of one migration.
 #[derive(Default)]
 struct Attempts {

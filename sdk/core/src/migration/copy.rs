@@ -13,12 +13,8 @@ use crate::metadata::{
     name::{GroupName, TopicName},
 };
 
-/// The lowest protocol version of a consumer that can join the target before its start offsets are known.
-pub const COPY_PROTO: u32 = 2;
-
 const FIELD: &str = "copy";
-/// Appended to the migration id in a [`GroupRecord`] without start offsets. Consumers below [`COPY_PROTO`]
-/// then attribute the record to another migration, and stay off the target.
+/// Appended to the migration id in a [`GroupRecord`] without start offsets.
 const PENDING_SUFFIX: &str = "/pending";
 const PENDING_OFFSET: i64 = -1;
 

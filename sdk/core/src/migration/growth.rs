@@ -15,9 +15,6 @@ use crate::{
     },
 };
 
-/// The lowest protocol version of a client that keeps order when partitions are added.
-pub const GROW_PROTO: u32 = 3;
-
 const MODE: &str = "grow";
 const FIELD: &str = "grow";
 const BARRIERS: &str = "barriers";

@@ -10,7 +10,6 @@ use super::{
     producer::end_of_round,
     record::Record,
     registration::{RegistrationData, Role},
-    restore::RESTORE_PROTO,
     view::{GroupView, Placement, member_plan},
     write::{Versioned, Write, WriteOp, Written},
 };
@@ -202,7 +201,7 @@ impl ConsumerParticipant {
     /// Returns the registration data for `session`.
     pub fn data(&self, session: u64) -> RegistrationData {
         let ack = self.acked.as_ref().filter(|(of, _)| *of == session).map(|(_, ack)| ack.clone());
-        RegistrationData { proto: RESTORE_PROTO, ack, ..RegistrationData::new(Role::Member) }
+        RegistrationData { ack, ..RegistrationData::new(Role::Member) }
     }
 
     /// Returns the placement that the protocol prescribes. While it is held, it keeps the clusters that it had before.

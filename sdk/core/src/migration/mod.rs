@@ -78,7 +78,6 @@ pub use self::group_record::{GroupKind, GroupRecord, GroupState};
 pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
 pub use acked_ranges::AckedRanges;
-pub use attempts::CHECK_PROTO;
 pub use barrier::{Barrier, ConsumerBarriers};
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
@@ -86,15 +85,15 @@ pub use consumers::ObservedConsumers;
 pub use coordinator::{
     Acl, AclGrant, AclOperation, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit,
     Coordinator, CoordinatorConfig, FenceQuery, FenceResponse, GroupMembers, MigrationPlan, MigrationRequest,
-    NodeState, Now, ObservedState, PartitionEnds, PartitionRequest, PartitionResponse, Refusal,
-    ReplicationQuery, SafetyOverrides, Step, StoppedMigration, Task, TaskOutcome, TopicAccess, TopicFacts,
-    Warning, WriteState,
+    NodeState, Now, ObservedState, OutdatedClient, PartitionEnds, PartitionRequest, PartitionResponse,
+    Refusal, ReplicationQuery, SafetyOverrides, Step, StoppedMigration, Task, TaskOutcome, TopicAccess,
+    TopicFacts, Warning, WriteState,
 };
 pub use coordinator::{ClosingWaits, TimerReason};
 pub use deletion_lock::DeletionLock;
-pub use growth::{GROW_PROTO, GrowRequest, Growth};
+pub use growth::{GrowRequest, Growth};
 
-pub use copy::{COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
+pub use copy::{CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};
 pub use ownership::{CopyFacts, CopyNote, Owner};
 pub use phase::{Mode, Phase};
@@ -120,5 +119,6 @@ pub type MigrationRecord = Record;
 /// The highest record schema that this version supports.
 pub const SCHEMA: u64 = 1;
 
-/// The migration protocol version that clients state in their registrations.
-pub const PROTO: u32 = 1;
+/// The protocol version that clients state in their registrations, and that a migration requires of them.
+/// Release 0.1.5 has introduced it.
+pub const PROTO: u32 = 5;

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::{
     Ack, AckPhase, AckedRanges, Mode, Phase, ProducerRoute, Record, Round, TopicView, Versioned, Write,
     WriteOp, Written, ack::producers_ack, attempts::within_delivery_timeout, producer_route,
-    restore::RESTORE_PROTO,
 };
 use crate::{
     metadata::{
@@ -248,7 +247,7 @@ impl ProducerParticipant {
     pub fn data(&self, session: u64) -> RegistrationData {
         let acked = self.acked.as_ref().filter(|acked| acked.session == session);
         RegistrationData {
-            proto: RESTORE_PROTO,
+            proto: super::PROTO,
             role: Role::Producer,
             broadcast: false,
             ack: acked.map(|acked| acked.ack.clone()),

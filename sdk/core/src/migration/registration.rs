@@ -124,7 +124,7 @@ impl fmt::Display for StartedAt {
 /// The JSON data of an SDK client's registration.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct RegistrationData {
-    /// The client's migration protocol version. With 0, it follows migrations but does not acknowledge them.
+    /// The client's migration protocol version.
     pub proto: u32,
     /// The client's role.
     pub role: Role,
@@ -154,10 +154,10 @@ pub enum Role {
 }
 
 impl RegistrationData {
-    /// Creates the data of a client that follows migrations without acknowledging them.
+    /// Creates the data of a client of this release that has acknowledged nothing.
     pub fn new(role: Role) -> Self {
         Self {
-            proto: 0,
+            proto: PROTO,
             role,
             broadcast: false,
             ack: None,
@@ -173,7 +173,7 @@ impl RegistrationData {
     /// use zms_core::migration::registration::{RegistrationData, Role};
     ///
     /// let data = RegistrationData::new(Role::Producer);
-    /// assert_eq!(data.to_json(), r#"{"proto":0,"role":"producer"}"#);
+    /// assert_eq!(data.to_json(), r#"{"proto":5,"role":"producer"}"#);
     /// assert_eq!(RegistrationData::parse(data.to_json().as_bytes()), Some(data));
     /// assert_eq!(RegistrationData::parse(b""), None);
     /// ```
@@ -248,9 +248,9 @@ impl RegistrationData {
         })
     }
 
-    /// Returns `true` if the client supports the migration protocol.
-    pub fn takes_part(&self) -> bool {
-        self.proto >= PROTO
+    /// Returns whether the client is older than release 0.1.5. Only a failover goes ahead beside such a client.
+    pub fn is_outdated(&self) -> bool {
+        self.proto < PROTO
     }
 
     /// Returns `true` if a send of this age makes it likely that a pause would exceed the hold limit.
@@ -271,7 +271,6 @@ pub fn classify_consumer(registration: &[u8]) -> Option<Peer> {
     match RegistrationData::parse(registration) {
         None => Some(Peer::RangeOnly),
         Some(data) if data.broadcast => None,
-        Some(data) if data.proto < super::COPY_PROTO => Some(Peer::CooperativeOnly),
         Some(_) => Some(Peer::Negotiating),
     }
 }
@@ -344,11 +343,21 @@ mod tests {
     }
 
     #[test]
+    fn release_0_1_5_is_the_oldest_that_is_current() {
+        let is_outdated = |proto: u32| {
+            let data = format!(r#"{{"proto":{proto},"role":"producer"}}"#);
+            RegistrationData::parse(data.as_bytes()).unwrap().is_outdated()
+        };
+        // Release 0.1.4 states version 4, and 0.1.5 states version 5.
+        assert_eq!([1, 4, 5, 6].map(is_outdated), [true, true, false, false]);
+    }
+
+    #[test]
     fn the_broadcast_flag_round_trips() {
         let data = RegistrationData { broadcast: true, ..RegistrationData::new(Role::Member) };
-        assert_eq!(data.to_json(), r#"{"proto":0,"role":"member","broadcast":true}"#);
+        assert_eq!(data.to_json(), r#"{"proto":5,"role":"member","broadcast":true}"#);
         assert_eq!(RegistrationData::parse(data.to_json().as_bytes()), Some(data));
-        let odd = br#"{"proto":0,"role":"member","broadcast":"?"}"#;
+        let odd = br#"{"proto":5,"role":"member","broadcast":"?"}"#;
         assert_eq!(RegistrationData::parse(odd), Some(RegistrationData::new(Role::Member)));
     }
 
@@ -374,8 +383,7 @@ mod tests {
     #[test]
     fn registrations_identify_the_client() {
         assert_eq!(classify_consumer(b""), Some(Peer::RangeOnly));
-        assert_eq!(classify_consumer(br#"{"proto":1,"role":"member"}"#), Some(Peer::CooperativeOnly));
-        assert_eq!(classify_consumer(br#"{"proto":2,"role":"member"}"#), Some(Peer::Negotiating));
+        assert_eq!(classify_consumer(br#"{"proto":5,"role":"member"}"#), Some(Peer::Negotiating));
         assert_eq!(classify_consumer(br#"{"proto":1,"role":"member","broadcast":true}"#), None);
     }
 

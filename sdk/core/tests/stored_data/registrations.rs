@@ -19,7 +19,7 @@ fn registrations_with_every_acknowledgement_round_trip() {
             assert_eq!(name.to_string(), node);
 
             let registration = RegistrationData::parse(data.as_bytes()).unwrap();
-            assert!(registration.takes_part());
+            assert_eq!(registration.is_outdated(), release < "0.1.5");
             let mut written = registration.to_json_with(&parse_acked_ranges(data.as_bytes()));
             if let Some(report) = ProducerReport::parse(data.as_bytes()) {
                 written = report.added_to(written.as_bytes()).unwrap();

@@ -3,7 +3,7 @@
 use std::{fs, sync::Arc, time::Duration};
 
 use serde_json::Value;
-use zms_core::migration::failover::{FailoverPolicy, Leader};
+use zms_core::migration::failover::FailoverPolicy;
 
 use super::election::{Candidates, Election};
 use crate::registry::{MemoryRegistry, port::SharedRegistry};
@@ -18,7 +18,7 @@ async fn a_released_controller_node_is_read_and_written_unchanged() {
     registry.create(path, released.clone().into()).await.unwrap();
 
     let candidates = Candidates::read(&registry).await.unwrap();
-    assert_eq!(candidates.leader(), Leader::Current);
+    assert!(candidates.has_leader());
     let policy = candidates.leading(FailoverPolicy::default());
     assert_eq!(policy.cool_down, Duration::from_secs(420));
 

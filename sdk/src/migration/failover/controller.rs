@@ -198,7 +198,7 @@ impl Rounds {
         let candidates = self.elect().await?;
         let policy = if self.status.dry_run { self.policy } else { candidates.leading(self.policy) };
         let Assessment { decisions, unreadable, .. } =
-            self.monitor.assess(policy, candidates.leader(), None).await?;
+            self.monitor.assess(policy, candidates.has_leader(), None).await?;
         // The event of an outage precedes those of its failovers.
         self.observe_clusters();
         if self.status.is_leader {

@@ -7,16 +7,13 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
-use zms_core::{
-    metadata::path::CONTROLLERS,
-    migration::failover::{FailoverPolicy, Leader},
-};
+use zms_core::{metadata::path::CONTROLLERS, migration::failover::FailoverPolicy};
 
 use crate::registry::port::{RegistryError, SharedRegistry};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The data of a candidate's node. Version 0.1.1 writes none.
+/// The data of a candidate's node.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 struct Published {
@@ -43,12 +40,8 @@ impl Candidates {
         self.0.iter().map(|(name, _)| name.clone()).collect()
     }
 
-    pub(super) fn leader(&self) -> Leader {
-        match self.0.first() {
-            None => Leader::None,
-            Some((_, None)) => Leader::Outdated,
-            Some((_, Some(_))) => Leader::Current,
-        }
+    pub(super) fn has_leader(&self) -> bool {
+        !self.0.is_empty()
     }
 
     /// Returns `policy` with the leader's cool-down, which is the one that applies.

@@ -11,7 +11,7 @@ use futures_util::{StreamExt, TryStreamExt, future::OptionFuture, stream};
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::failover::{
-        ClientReport, ClusterState, Decision, FailoverPolicy, Leader, Obstacle, Readiness, Reporting, Sends,
+        ClientReport, ClusterState, Decision, FailoverPolicy, Obstacle, Readiness, Reporting, Sends,
         StandbyAccess, TopicSituation, Votes, assess,
     },
     zmsctl,
@@ -60,7 +60,7 @@ impl Monitor {
     pub(super) async fn assess(
         &mut self,
         policy: FailoverPolicy,
-        leader: Leader,
+        has_leader: bool,
         only: Option<&[TopicName]>,
     ) -> Result<Assessment, RegistryError> {
         // Reading the groups keeps them cached for a failover. An unreadable one fails the checks instead.
@@ -68,7 +68,7 @@ impl Monitor {
         let (registered, _) = tokio::join!(self.topics.read(), groups);
         let registered = registered?;
         self.checks.update(&registered.watched);
-        let mut round = Round::new(self, &registered, policy, leader);
+        let mut round = Round::new(self, &registered, policy, has_leader);
         let mut topics: Vec<&Topic> = registered.watched.values().collect();
         if let Some(only) = only {
             let dead_letters: BTreeSet<_> =
@@ -116,10 +116,7 @@ impl Monitor {
 /// Returns whether both clusters are up, and only the topic's readiness keeps it from being protected.
 fn is_unready(decision: &Decision) -> bool {
     use Obstacle::{FewReports, NoLeader, NotReady, OutdatedLeader, Unchecked};
-    matches!(
-        decision,
-        Decision::Unprotected(Unchecked | NotReady(_) | FewReports(_) | NoLeader | OutdatedLeader)
-    )
+    matches!(decision, Decision::Unprotected(Unchecked | NotReady(_) | FewReports(_) | NoLeader))
 }
 
 /// The producers' reports on an outage and on the standby, read from the server in this round.
@@ -133,7 +130,7 @@ struct Round<'a> {
     monitor: &'a Monitor,
     registered: &'a Registered,
     policy: FailoverPolicy,
-    leader: Leader,
+    has_leader: bool,
     /// For each dead-letter topic, the topics whose groups send to it.
     parents: BTreeMap<&'a TopicName, Vec<&'a Topic>>,
     /// The clients of every watched topic have been read.
@@ -142,14 +139,19 @@ struct Round<'a> {
 }
 
 impl<'a> Round<'a> {
-    fn new(monitor: &'a Monitor, registered: &'a Registered, policy: FailoverPolicy, leader: Leader) -> Self {
+    fn new(
+        monitor: &'a Monitor,
+        registered: &'a Registered,
+        policy: FailoverPolicy,
+        has_leader: bool,
+    ) -> Self {
         let has_all_clients =
             registered.watched.keys().all(|topic| monitor.checks.last_clients(topic).is_some());
         let mut round = Self {
             monitor,
             registered,
             policy,
-            leader,
+            has_leader,
             parents: BTreeMap::new(),
             has_all_clients,
             votes: BTreeMap::new(),
@@ -274,7 +276,7 @@ impl<'a> Round<'a> {
             dead_letters,
             producers: witnesses.try_fold(Reporting::default(), add),
             access: access.cloned().unwrap_or_default(),
-            leader: self.leader,
+            has_leader: self.has_leader,
         };
         assess(&situation, &readiness)
     }
@@ -304,10 +306,7 @@ impl<'a> Round<'a> {
             }
             // The topic itself has these obstacles too.
             Some(
-                Decision::Protected
-                | Decision::Unprotected(
-                    Obstacle::FewReports(_) | Obstacle::NoLeader | Obstacle::OutdatedLeader,
-                ),
+                Decision::Protected | Decision::Unprotected(Obstacle::FewReports(_) | Obstacle::NoLeader),
             ) => Ok(()),
             Some(Decision::Unprotected(Obstacle::Unchecked | Obstacle::SourceUnknown(_))) => {
                 Err(Obstacle::Unchecked)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zms_core::{
     metadata::name::TopicName,
-    migration::failover::{Decision, FailoverPolicy, Leader, Obstacle},
+    migration::failover::{Decision, FailoverPolicy, Obstacle},
 };
 
 use super::{election::Candidates, monitor::Monitor, status::TopicStatus, topics::Topic};
@@ -32,11 +32,11 @@ impl Migrator {
         let mut monitor = Monitor::new(self.clone());
         let began = Instant::now();
         loop {
-            let assessment = monitor.assess(policy, candidates.leader(), Some(topics)).await?;
+            let assessment = monitor.assess(policy, candidates.has_leader(), Some(topics)).await?;
             if assessment.is_complete || began.elapsed() >= timeout {
                 let wanted = assessment.decisions.iter().filter(|(topic, _)| topics.contains(&topic.name));
                 let status = |(topic, decision): &(Topic, Decision)| {
-                    let is_unattended = candidates.leader() == Leader::None && awaits_failover(decision);
+                    let is_unattended = !candidates.has_leader() && awaits_failover(decision);
                     monitor.status(topic, if is_unattended { &UNATTENDED } else { decision })
                 };
                 return Ok(wanted.filter_map(status).collect());

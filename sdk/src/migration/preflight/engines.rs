@@ -3,7 +3,7 @@
 use futures_util::future::join;
 use zms_core::{
     metadata::{BrokerKind, name::GroupName, path},
-    migration::{Check, Client, GROW_PROTO, Risk, failover::ClientReport, registration::RegistrationName},
+    migration::{Check, Risk, failover::ClientReport, registration::RegistrationName},
 };
 
 use super::context::Context;
@@ -24,7 +24,6 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let remedy = "make sure that every service of the topic is built with that engine's cargo feature";
     if context.is_forced() || context.options.checks.is_for_standby() {
         checks.push(Check::warn(NAME, differs, remedy));
-        checks.extend(old_clients(context).await);
         checks
             .extend(without_engine(context, &kind).await.map(|detail| Check::unknown(NAME, detail, remedy)));
     } else {
@@ -62,27 +61,6 @@ async fn new_kind(context: &Context<'_>) -> Option<String> {
     (!Engines::have_same_kind(&from.ok()?, &to)).then(|| Engines::kind_name(&to))
 }
 
-/// Version 0.1.0 has only the Kafka engine, and a forced migration waits for no client.
-pub(super) async fn old_clients(context: &Context<'_>) -> Vec<Check> {
-    if new_kind(context).await.is_none() {
-        return Vec::new();
-    }
-    let members: Vec<_> = context.state.members.values().flatten().collect();
-    let kinds = [
-        ("producers", context.state.producers.iter().collect(), Risk::StrandedProducers),
-        ("consumers", members, Risk::StrandedConsumers),
-    ];
-    let block = |(kind, clients, risk): (&str, Vec<(&String, &Client)>, Risk)| {
-        let old =
-            clients.into_iter().filter(|(_, data)| data.as_ref().is_some_and(|it| it.proto < GROW_PROTO));
-        let names = first_few(old.map(|(node, _)| describe(&RegistrationName::parse(node))));
-        let detail =
-            format!("{kind} of version 0.1.0 ({names}) cannot follow the topic to {}", context.target);
-        (!names.is_empty()).then(|| Check::block(NAME, detail, "upgrade them").unless_accepted(risk))
-    };
-    kinds.into_iter().filter_map(block).collect()
-}
-
 async fn without_engine(context: &Context<'_>, kind: &str) -> Option<String> {
     let parents = context.state.groups.keys().map(path::group).chain([path::topic(context.topic)]);
     let Some(silent) = silent_clients(context, parents.collect(), kind).await else {
@@ -92,13 +70,9 @@ async fn without_engine(context: &Context<'_>, kind: &str) -> Option<String> {
         .then(|| format!("some clients report no engine for {} ({})", context.target, first_few(silent)))
 }
 
-/// Describes the SDK clients under `parents` that do not report an engine for `kind`. Version 0.1.1 reports
-/// none. Returns `None` if the registrations cannot be read.
-pub(super) async fn silent_clients(
-    context: &Context<'_>,
-    parents: Vec<String>,
-    kind: &str,
-) -> Option<Vec<String>> {
+/// Describes the SDK clients under `parents` that do not report an engine for `kind`. Returns
+/// `None` if the registrations cannot be read.
+async fn silent_clients(context: &Context<'_>, parents: Vec<String>, kind: &str) -> Option<Vec<String>> {
     let mut silent = Vec::new();
     if kind == BrokerKind::Kafka.as_str() {
         return Some(silent);

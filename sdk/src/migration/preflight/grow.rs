@@ -5,7 +5,6 @@ use std::sync::Arc;
 use futures_util::future::{join_all, join3};
 use zms_core::{
     metadata::{
-        BrokerKind,
         name::{ClusterName, GroupName, TopicName},
         path,
     },
@@ -18,11 +17,11 @@ use super::{
     activity::runs_without_members,
     consumers::{LIMIT, NAME as CONSUMERS},
     context::Context,
-    engines, members, plan,
+    members, plan,
     producers::{self, Activity, NAME as PRODUCERS},
 };
 use crate::{
-    engine::{Engines, inspect::BrokerGroup},
+    engine::inspect::BrokerGroup,
     migration::{
         grow::{GrowOptions, request_partitions},
         hand_over::Inquiry,
@@ -91,7 +90,7 @@ pub(in crate::migration) async fn run(
         Box::pin(super::stray_clients::checks(shared, topic, &state, false)).await,
         internal,
         vec![request, compaction(context)],
-        registered_clients(context).await,
+        registered_clients(context),
         producers,
         consumers,
         Box::pin(context.if_inspectable(super::new_partitions::checks(context))).await,
@@ -162,28 +161,11 @@ fn compaction(context: &Context<'_>) -> Check {
         .unless_accepted(Risk::UncompactedKeys)
 }
 
-/// On `RocketMQ`, a producer of version 0.1.1 keeps the old partition count for some seconds after the barrier.
-async fn outdated_producers(context: &Context<'_>) -> Option<Check> {
-    let kind = Engines::kind_name(&context.clusters.spec(context.source).await.ok()?);
-    if kind != BrokerKind::RocketMq.as_str() {
-        return None;
-    }
-    let detail = match engines::silent_clients(context, vec![path::topic(context.topic)], &kind).await {
-        Some(names) if names.is_empty() => return None,
-        Some(names) => {
-            format!("producers of version 0.1.1 ({}) do not keep order on RocketMQ", first_few(names))
-        }
-        None => "the producers' versions cannot be read from the registry".to_owned(),
-    };
-    Some(unordered(CLIENTS, detail, "update or stop those producers"))
-}
-
-async fn registered_clients(context: &Context<'_>) -> Vec<Check> {
+fn registered_clients(context: &Context<'_>) -> Vec<Check> {
     let clients = context.state.unordered_clients(context.topic).into_iter();
     let mut checks: Vec<_> =
         clients.map(|client| unordered(CLIENTS, client.to_string(), "update or stop that client")).collect();
-    checks.extend(outdated_producers(context).await);
-    if checks.is_empty() {
+    if checks.is_empty() && context.state.outdated_clients().is_empty() {
         checks.push(Check::pass(CLIENTS, "every registered client keeps order when partitions are added"));
     }
     let with_java = context.state.members.iter().filter(|(_, members)| members.values().any(Option::is_none));
@@ -197,11 +179,7 @@ async fn registered_clients(context: &Context<'_>) -> Vec<Check> {
     checks.extend(context.state.groups.keys().filter(|group| !context.is_running(group)).map(|group| {
         let detail =
             format!("group {group} has no running consumer; it keeps order if it starts with this SDK");
-        Check::warn(
-            CLIENTS,
-            detail,
-            "do not start it with a Java client or an older SDK while it has a backlog",
-        )
+        Check::warn(CLIENTS, detail, "do not start it with a Java client while it has a backlog")
     }));
     checks
 }

@@ -50,9 +50,9 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         Ok(retained) => retained,
         Err(reason) => return vec![Check::block(NAME, reason, doctor(source))],
     };
-    let old = context.state.too_old_to_copy(&context.options.mode).into_iter();
+    let java = context.state.unpaused_in_copy(&context.options.mode).into_iter();
     let mut checks: Vec<_> =
-        old.map(|client| Check::block(NAME, client.to_string(), "update or stop that client")).collect();
+        java.map(|client| Check::block(NAME, client.to_string(), "update or stop that client")).collect();
     checks.extend(existing_target(context).await);
     checks.extend(topic_settings(context, retained).await);
     checks.extend(target_rights(context).await);

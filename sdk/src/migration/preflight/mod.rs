@@ -34,7 +34,7 @@ mod transactions;
 
 use std::sync::Arc;
 
-use futures_util::future::{BoxFuture, join_all, join4};
+use futures_util::future::{BoxFuture, join_all, join3};
 use tokio::sync::watch;
 use zms_core::{
     metadata::name::TopicName,
@@ -63,9 +63,8 @@ async fn run_checks(context: &Context<'_>) -> Vec<Check> {
         PreflightScope::Failover => {
             let replicas = context.if_inspectable(replicas::checks(context));
             let reads = Box::pin(reads::checks(context));
-            let (java, replicas, engines, reads) =
-                join4(java_entries::checks(context), replicas, engines::old_clients(context), reads).await;
-            return [java, replicas, engines, reads].concat();
+            let (java, replicas, reads) = join3(java_entries::checks(context), replicas, reads).await;
+            return [java, replicas, reads].concat();
         }
         PreflightScope::Readiness => return run_readiness_checks(context).await,
         PreflightScope::All | PreflightScope::SingleTopic | PreflightScope::Standby => {}

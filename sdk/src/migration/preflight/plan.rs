@@ -93,6 +93,7 @@ pub(super) fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {
         Blocker::FewerPartitions { .. } => ("target-topic", "add partitions on the target".to_owned()),
         Blocker::NotRegistered => (CLIENTS, "add --mode fast".to_owned()),
         Blocker::Legacy { .. } => (CLIENTS, "update the client, or add --legacy".to_owned()),
+        Blocker::OutdatedClient(_) => (CLIENTS, "upgrade or stop that client".to_owned()),
         Blocker::MixedGroup { .. } => (CLIENTS, "give one of the consumers its own group".to_owned()),
         _ => (REGISTRY, "zmsctl doctor".to_owned()),
     };
@@ -128,6 +129,7 @@ fn from_warning(warning: &Warning) -> Check {
         }
         Warning::UnknownIdentity { cluster } => Check::unknown(CLUSTERS, detail, doctor(cluster)),
         Warning::LegacyClient { .. } => Check::warn(CLIENTS, detail, "update the client, if order matters"),
+        Warning::OutdatedClient(_) => Check::warn(CLIENTS, detail, "upgrade that client"),
         Warning::NobodyAtGroup { .. } => {
             Check::warn(CLIENTS, detail, "make sure that its consumers run if it has unread messages")
         }

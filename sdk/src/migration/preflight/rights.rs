@@ -120,8 +120,7 @@ async fn check_group(context: &Context<'_>, group: &GroupName) -> Vec<Check> {
 /// Returns `true` if the group has no SDK member to commit its start offsets on the target.
 fn coordinator_commits(context: &Context<'_>, group: &GroupName) -> bool {
     let mut members = context.state.members.get(group).into_iter().flat_map(|it| it.values().flatten());
-    !context.is_broadcast(group)
-        && !members.any(zms_core::migration::registration::RegistrationData::takes_part)
+    !context.is_broadcast(group) && members.next().is_none()
 }
 
 async fn has_start_offsets(context: &Context<'_>, group: &GroupName) -> bool {

@@ -30,30 +30,17 @@ pub(super) async fn checks(
             return vec![Check::unread(NAME, detail, "fix the access to the registry")];
         }
     };
-    let (keeping, silent): (Vec<_>, Vec<_>) = strays.iter().partition(|it| it.reason.kept_route().is_some());
-    let mut checks = Vec::new();
-    if !keeping.is_empty() {
-        let home = state.topic.as_ref().map(|entry| &entry.value.cluster);
-        let is_elsewhere = keeping
-            .iter()
-            .filter_map(|it| it.reason.kept_route())
-            .any(|it| Some(&it.claim().cluster) != home);
-        let check = if is_forced && !is_elsewhere { Check::warn } else { Check::block };
-        let detail = format!(
-            "the registry is older than its clients: {}",
-            first_few(keeping.iter().map(ToString::to_string))
-        );
-        checks.push(check(NAME, detail, "zmsctl doctor --repair"));
+    if strays.is_empty() {
+        return Vec::new();
     }
-    if let Some(first) = silent.first() {
-        let detail = format!(
-            "each of these clients {}: {}",
-            first.reason,
-            first_few(silent.iter().map(|it| it.name()))
-        );
-        checks.push(Check::unknown(NAME, detail, "restart them"));
-    }
-    checks
+    let home = state.topic.as_ref().map(|entry| &entry.value.cluster);
+    let is_elsewhere = strays.iter().any(|stray| Some(&stray.route.claim().cluster) != home);
+    let check = if is_forced && !is_elsewhere { Check::warn } else { Check::block };
+    let detail = format!(
+        "the registry is older than its clients: {}",
+        first_few(strays.iter().map(ToString::to_string))
+    );
+    vec![check(NAME, detail, "zmsctl doctor --repair")]
 }
 
 async fn read(

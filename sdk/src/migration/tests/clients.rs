@@ -1,7 +1,7 @@
 //! Minimal clients that follow the migration protocol.
 
 use zms_core::migration::{
-    Ack, AckPhase, Commit, CutoverOffsets, GroupRecord, PROTO, Record,
+    Ack, AckPhase, Commit, CutoverOffsets, GroupRecord, Record,
     registration::{RegistrationData, Role},
 };
 
@@ -74,7 +74,7 @@ async fn record(registry: &MemoryRegistry, topic: &TopicName) -> Option<Record> 
 }
 
 async fn publish(registry: &MemoryRegistry, path: &str, role: Role, ack: Option<Ack>) {
-    let data = RegistrationData { proto: PROTO, ack, ..RegistrationData::new(role) };
+    let data = RegistrationData { ack, ..RegistrationData::new(role) };
     registry.register(path, data.to_json().into()).await.unwrap();
 }
 

@@ -71,7 +71,7 @@ impl Deployment {
             let probe = Some(ProducerReport { cluster: cluster(about), is_reachable });
             let standby = Some((cluster(if about == "a" { "b" } else { "a" }), TrialResult::Usable));
             let report = ClientReport { probe, standby, sends: Some(Sends::Idle), ..ClientReport::default() };
-            let data = report.added_to(br#"{"proto":1,"role":"producer"}"#).unwrap();
+            let data = report.added_to(br#"{"proto":5,"role":"producer"}"#).unwrap();
             self.registry.register(&format!("/zms/topic/orders/p{index}"), data.into()).await.unwrap();
         }
     }

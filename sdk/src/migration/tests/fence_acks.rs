@@ -4,7 +4,7 @@ use std::sync::Weak;
 
 use tokio::time::{Instant, sleep};
 use zms_core::migration::{
-    Ack, AckPhase, PROTO, Record,
+    Ack, AckPhase, Record,
     registration::{RegistrationData, Role},
 };
 
@@ -29,7 +29,7 @@ async fn read_while(producer: Producer) -> (Duration, Vec<(String, Option<AckPha
     let deployment = Deployment::new().await;
     let _member = member(&deployment);
     let (session, orders) = (deployment.registry.connect(), topic("orders"));
-    let data = RegistrationData { proto: PROTO, ..RegistrationData::new(Role::Producer) };
+    let data = RegistrationData::new(Role::Producer);
     let acknowledge = async |phase| {
         let path = path::migration(&orders);
         let record =

@@ -178,7 +178,7 @@ impl Deployment {
 
     async fn interrupt_in_prepare(&self, options: MigrationOptions, delay: Duration) {
         let unready = "/zms/topic/orders/unready";
-        self.registry.register(unready, r#"{"proto":1,"role":"producer"}"#.into()).await.unwrap();
+        self.registry.register(unready, r#"{"proto":5,"role":"producer"}"#.into()).await.unwrap();
         self.interrupt_in(Phase::Prepare, options, delay).await;
         self.registry.unregister(unready).await.unwrap();
     }
@@ -263,8 +263,8 @@ async fn a_plan_lists_the_blockers_and_writes_nothing() {
 async fn a_mixed_group_is_refused_with_a_remedy() {
     let deployment = Deployment::new().await;
     let members = [
-        ("one", r#"{"proto":1,"role":"member"}"#),
-        ("two", r#"{"proto":1,"role":"member","broadcast":true}"#),
+        ("one", r#"{"proto":5,"role":"member"}"#),
+        ("two", r#"{"proto":5,"role":"member","broadcast":true}"#),
     ];
     for (name, data) in members {
         let path = format!("/zms/consumergroup/billing/{name}");
@@ -285,7 +285,7 @@ async fn a_mixed_group_is_refused_with_a_remedy() {
 #[tokio::test(start_paused = true)]
 async fn an_unready_producer_is_named_and_the_migration_can_be_aborted() {
     let deployment = Deployment::new().await;
-    let silent = r#"{"proto":1,"role":"producer"}"#;
+    let silent = r#"{"proto":5,"role":"producer"}"#;
     deployment.registry.register("/zms/topic/orders/late", silent.into()).await.unwrap();
     let migrator = deployment.migrator();
     let mut run = migrator.start(&topic("orders"), to_b());

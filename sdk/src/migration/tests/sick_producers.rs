@@ -2,13 +2,13 @@
 
 use tokio::time::sleep;
 use zms_core::migration::{
-    Ack, AckPhase, CHECK_PROTO, Record,
+    Ack, AckPhase, Record,
     registration::{RegistrationData, Role},
 };
 
 use super::{recovery::await_progress, *};
 
-const SICK: &str = "/zms/topic/orders/10.0.0.7||sick||0.1.4||now||1";
+const SICK: &str = "/zms/topic/orders/10.0.0.7||sick||0.1.5||now||1";
 const NAME: &str = "sick at 10.0.0.7";
 
 /// A migration of a topic with a healthy producer, and one that answers only when the test says so.
@@ -24,7 +24,7 @@ impl Fleet {
     async fn in_check(options: MigrationOptions) -> Self {
         let deployment = Deployment::new().await;
         let clients = [member(&deployment), producer(&deployment, "healthy")];
-        let data = RegistrationData { proto: CHECK_PROTO, ..RegistrationData::new(Role::Producer) };
+        let data = RegistrationData::new(Role::Producer);
         deployment.registry.register(SICK, data.to_json().into()).await.unwrap();
         let mut fleet = Self { run: deployment.start(options), deployment, data, _clients: clients };
         await_phase(&mut fleet.run, Phase::Prepare).await;
@@ -112,7 +112,7 @@ async fn a_hold_limit_is_lowered_to_fit_the_delivery_timeout() {
     let mut fleet = Fleet::in_check(to_b().hold_limit(Duration::from_secs(40))).await;
     fleet.data.delivery_timeout_ms = 9000;
     fleet.die_after_check().await;
-    // Producers of earlier versions end a round by the record's limit.
+    // Producers end a round by the record's limit.
     let record = fleet.record().await;
     assert_eq!((record.hold_limit_ms, record.requested_hold_limit_ms()), (3000, 40_000));
     assert_eq!(fleet.finish().await.longest_hold.as_secs(), 3);

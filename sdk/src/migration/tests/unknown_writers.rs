@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use zms_core::migration::{
-    Ack, AckPhase, AckedRanges, PROTO, Record,
+    Ack, AckPhase, AckedRanges, Record,
     registration::{RegistrationData, Role},
 };
 
@@ -20,7 +20,7 @@ async fn pauses_for_the_quiet_period(acked: &[Range<i64>]) -> bool {
         let record =
             session.read(&path).await.unwrap().and_then(|node| Record::parse(&path, &node.data).unwrap());
         let ack = record.zip(phase).map(|(record, phase)| Ack::of(&record, phase));
-        let data = RegistrationData { proto: PROTO, ack, ..RegistrationData::new(Role::Producer) };
+        let data = RegistrationData { ack, ..RegistrationData::new(Role::Producer) };
         let json = data.to_json_with(ranges);
         session.register(&format!("{}/p1", path::topic(&orders)), json.into()).await.unwrap();
     };
@@ -50,7 +50,7 @@ async fn the_cutover_does_not_wait_if_every_record_was_acknowledged() {
 
 #[tokio::test(start_paused = true)]
 async fn the_cutover_waits_for_any_record_that_is_not_accounted_for() {
-    assert!(pauses_for_the_quiet_period(&[]).await, "a producer of version 0.1.0");
+    assert!(pauses_for_the_quiet_period(&[]).await, "a producer that reports no ranges");
     assert!(pauses_for_the_quiet_period(&[11..12, 12..14]).await, "the first record");
     assert!(pauses_for_the_quiet_period(&[10..11, 12..14]).await, "a record between acknowledged ones");
     assert!(pauses_for_the_quiet_period(&[10..11, 11..13]).await, "the last record");

@@ -41,22 +41,11 @@ pub(super) fn check(
                 )),
         );
     }
-    if let Some(setting) = meta.consumer.get(ASSIGNOR_PROPERTY) {
-        return setting.split(',').all(|offered| offered.trim() != assignor).then(|| {
-            Finding::warning(subject, format!("sets the assignor {setting}, but its members use {assignor}"))
-                .means(format!("SDK consumers cannot join unless every member also offers {setting}"))
-                .action(zmsctl!("group set {} --unset-consumer {}", name, ASSIGNOR_PROPERTY).to_string())
-        });
-    }
-    // The SDK's default `client.id` is its instance name.
-    let is_excluded = |client: &LiveClient| {
-        kind(client) == Some(Peer::CooperativeOnly)
-            && client.instance.as_ref().is_some_and(|instance| !group.client_ids.contains(instance))
-    };
-    (supported?.is_eager() && registered.iter().any(is_excluded)).then(|| {
-        Finding::warning(subject, lacks("SDK 0.1.0"))
-            .means("its registered 0.1.0 consumers cannot join with their default settings")
-            .action(set(assignor))
+    let setting = meta.consumer.get(ASSIGNOR_PROPERTY)?;
+    setting.split(',').all(|offered| offered.trim() != assignor).then(|| {
+        Finding::warning(subject, format!("sets the assignor {setting}, but its members use {assignor}"))
+            .means(format!("SDK consumers cannot join unless every member also offers {setting}"))
+            .action(zmsctl!("group set {} --unset-consumer {}", name, ASSIGNOR_PROPERTY).to_string())
     })
 }
 

@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures_util::{StreamExt, stream};
-use zms_core::migration::restore::{Doubt, Stray, locate};
-use zms_sdk::admin::StrayClient;
+use zms_core::migration::restore::{Doubt, locate};
 
 use super::{
     Request,
@@ -19,7 +18,6 @@ use crate::{
         problem::Problem,
         repair::{REPAIR, Survey, Surveyor},
     },
-    text::first_few,
 };
 
 #[derive(Default)]
@@ -69,17 +67,7 @@ fn unchecked(subject: String, problem: &Problem) -> Finding {
 impl Restore {
     fn add(&mut self, survey: &Survey) {
         let subject = format!("topic {}", survey.topic);
-        let silent: Vec<_> =
-            survey.strays.iter().filter(|it| it.reason == Stray::CannotTell).map(StrayClient::name).collect();
-        let Some(sign) = survey.sign_of_restore() else {
-            let silent: Vec<_> = silent.iter().map(String::as_str).collect();
-            let found = format!("each of these clients {}: {}", Stray::CannotTell, first_few(&silent));
-            return self.findings.extend((!silent.is_empty()).then(|| {
-                Finding::warning(subject, found)
-                    .means("a migration or a failover may not reach them")
-                    .action(format!("run `{REPAIR}` unless you have, and then restart them"))
-            }));
-        };
+        let Some(sign) = survey.sign_of_restore() else { return };
         let action = match locate(&survey.evidence) {
             Err(Doubt::UnknownCluster(cluster)) => {
                 format!("add cluster {cluster} with `zmsctl cluster add`, and run `{REPAIR}`")

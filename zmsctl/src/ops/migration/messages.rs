@@ -235,7 +235,7 @@ pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
         Blocker::Conflict { needed, .. } => {
             format!("set the entry to {needed} with the tool that changed it, such as ZMS's console")
         }
-        Blocker::TooOldToCopy { .. } | Blocker::UnorderedClient { .. } => {
+        Blocker::OutdatedClient(_) | Blocker::UnpausedInCopy { .. } | Blocker::UnorderedClient { .. } => {
             "update or stop that client".to_owned()
         }
         Blocker::PendingDeliveries { .. } => {

@@ -164,7 +164,7 @@ pub(crate) fn ack_status(answer: AckStatus) -> &'static str {
         AckStatus::Given => "ready",
         AckStatus::Awaited => "pending",
         AckStatus::NotNeeded => "-",
-        AckStatus::Impossible => "unsupported: a Java client or an old SDK",
+        AckStatus::Impossible => "unsupported: a Java client",
     }
 }
 

@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, future::Either, stream};
 use serde::Serialize;
 use serde_json::Value;
-use zms_core::migration::{PROTO, restore::Stray};
+use zms_core::migration::PROTO;
 use zms_sdk::{
     GroupName, TopicName,
     admin::{Admin, AdminError, LiveClient},
@@ -40,18 +40,11 @@ pub(crate) async fn rows(
 ) -> Result<Vec<ClientRow>, CommandError> {
     let producers = topics.iter().map(|topic| async move {
         let clients = admin.producers(topic).await?;
-        let restored_at_ms = admin.restored_at_ms(&clients, std::slice::from_ref(topic)).await?;
-        Ok(rows_of("producer", topic.as_str(), clients, restored_at_ms))
+        Ok(rows_of("producer", topic.as_str(), clients))
     });
     let members = groups.iter().map(|group| async move {
         let clients = admin.members(group).await?;
-        let topics = if clients.iter().any(LiveClient::predates_restores) {
-            admin.group_entry(group).await.map_or_default(|entry| entry.topic_names())
-        } else {
-            Vec::new()
-        };
-        let restored_at_ms = admin.restored_at_ms(&clients, &topics).await?;
-        Ok(rows_of("member", group.as_str(), clients, restored_at_ms))
+        Ok(rows_of("member", group.as_str(), clients))
     });
     let reads: Vec<_> = producers.map(Either::Left).chain(members.map(Either::Right)).collect();
     let mut reads = stream::iter(reads).buffered(PIPELINED);
@@ -65,33 +58,34 @@ pub(crate) async fn rows(
     }
     if is_all {
         for client in admin.unlisted_clients().await? {
-            let Some(Stray::Keeps(route)) = client.stray(0) else { continue };
+            let Some(route) = client.kept_route() else { continue };
             rows.extend(match &route.group {
-                Some(group) => rows_of("member", group.as_str(), vec![client], 0),
-                None => rows_of("producer", route.topic.as_str(), vec![client], 0),
+                Some(group) => rows_of("member", group.as_str(), vec![client]),
+                None => rows_of("producer", route.topic.as_str(), vec![client]),
             });
         }
     }
     Ok(rows)
 }
 
-/// The `migration_support` value of a client that supports the migration protocol.
-pub(crate) const TAKES_PART: &str = "takes part";
+/// The `migration_support` value of one of ZMS's Java clients.
+pub(crate) const JAVA: &str = "only follows: Java";
+/// The `migration_support` value of a client that is older than release 0.1.5.
+pub(crate) const OUTDATED: &str = "too old: upgrade it";
 
-fn migration_support(client: &LiveClient, stray: Option<&Stray>) -> &'static str {
-    match (stray, client.proto) {
-        (Some(Stray::Keeps(_)), _) => "keeps its route",
-        (Some(Stray::CannotTell), _) => "unknown: restart it",
-        (None, Some(proto)) if proto >= PROTO => TAKES_PART,
-        (None, Some(_)) => "only follows: old SDK",
-        (None, None) => "only follows: Java",
+fn migration_support(client: &LiveClient, keeps_route: bool) -> &'static str {
+    match client.proto {
+        _ if keeps_route => "keeps its route",
+        Some(PROTO..) => "takes part",
+        Some(_) => OUTDATED,
+        None => JAVA,
     }
 }
 
-fn rows_of(role: &'static str, name: &str, clients: Vec<LiveClient>, restored_at_ms: u64) -> Vec<ClientRow> {
+fn rows_of(role: &'static str, name: &str, clients: Vec<LiveClient>) -> Vec<ClientRow> {
     let row = |client: LiveClient| {
-        let stray = client.stray(restored_at_ms);
-        let (moves, stray) = (migration_support(&client, stray.as_ref()), stray.map(|it| it.to_string()));
+        let stray = client.kept_route().map(|route| route.to_string());
+        let moves = migration_support(&client, stray.is_some());
         let LiveClient { node, ip, instance, version, started, proto, data } = client;
         ClientRow {
             role,

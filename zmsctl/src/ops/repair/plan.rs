@@ -8,7 +8,7 @@ use zms_core::{
     metadata::path,
     migration::{
         GroupRecord,
-        restore::{CopyState, Doubt, Stray, locate, rebuild},
+        restore::{CopyState, Doubt, locate, rebuild},
     },
     zmsctl,
 };
@@ -229,8 +229,7 @@ fn record_changes(survey: &Survey, repair: &TopicRepair) -> Vec<String> {
             changes.push(format!("record that the copy on {cluster} is deleted"));
         }
     }
-    let keeping: Vec<_> =
-        survey.strays.iter().filter(|it| it.reason != Stray::CannotTell).map(StrayClient::name).collect();
+    let keeping: Vec<_> = survey.strays.iter().map(StrayClient::name).collect();
     if !keeping.is_empty() {
         let keeping: Vec<_> = keeping.iter().map(String::as_str).collect();
         changes.push(format!("let these follow the registry again: {}", first_few(&keeping)));
@@ -263,31 +262,20 @@ pub(crate) async fn carry_out(admin: &Admin, steps: &mut [Step], timeout: Durati
     let deadline = tokio::time::Instant::now() + timeout;
     let verify = async |step: &mut Step| {
         let Some(repair) = step.repair.as_ref().filter(|_| step.problem.is_none()) else { return };
-        let strays = loop {
+        loop {
             match strays_of(admin, &repair.topic, &step.groups).await {
-                Ok(strays) if strays.iter().all(|it| it.reason == Stray::CannotTell) => break strays,
+                Ok(strays) if strays.is_empty() => return,
                 result if tokio::time::Instant::now() >= deadline => {
                     let cause = result.map_or_else(
                         |problem| problem.message,
-                        |strays| {
-                            strays
-                                .iter()
-                                .filter(|it| it.reason != Stray::CannotTell)
-                                .map(ToString::to_string)
-                                .collect::<Vec<_>>()
-                                .join("; ")
-                        },
+                        |strays| strays.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "),
                     );
                     return step.problem =
                         Some(format!("it is repaired, but its clients are not known to follow: {cause}"));
                 }
                 _ => tokio::time::sleep(POLL_INTERVAL).await,
             }
-        };
-        step.next.splice(
-            ..0,
-            strays.iter().map(|it| format!("restart {}, which is of an earlier version", it.name())),
-        );
+        }
     };
     stream::iter(steps).for_each_concurrent(CONCURRENCY, verify).await;
 }

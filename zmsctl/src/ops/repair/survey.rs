@@ -7,7 +7,7 @@ use zms_core::{
     metadata::path,
     migration::{
         CutoverOffsets, Record,
-        restore::{CopyState, Doubt, Evidence, GroupEvidence, KeptRoute, Stray, locate},
+        restore::{CopyState, Doubt, Evidence, GroupEvidence, KeptRoute, locate},
     },
 };
 use zms_sdk::{
@@ -61,7 +61,7 @@ impl<'a> Surveyor<'a> {
         let members: Vec<LiveClient> = members.buffered(CONCURRENCY).try_concat().await?;
         let mut keeping = BTreeMap::<_, Vec<_>>::new();
         for client in admin.unlisted_clients().await?.into_iter().chain(members) {
-            if let Some(Stray::Keeps(route)) = client.stray(0) {
+            if let Some(route) = client.kept_route() {
                 keeping
                     .entry(route.topic.clone())
                     .or_default()
@@ -129,9 +129,9 @@ impl<'a> Surveyor<'a> {
         strays.extend(self.keeping.get(topic).into_iter().flatten().cloned());
         for group in self.groups.get(topic).into_iter().flatten().filter(|it| !self.has_left_topic(it, topic))
         {
-            let (members, has_followers) = admin.stray_clients(topic, Some(group)).await?;
+            // The members that keep their routes are among those added above.
+            let (_, has_followers) = admin.stray_clients(topic, Some(group)).await?;
             evidence.has_followers |= has_followers;
-            strays.extend(members.into_iter().filter(|it| it.reason == Stray::CannotTell));
             let entry = self.snapshot.groups.usable(group).and_then(|entry| entry.for_topic(topic));
             let is_broadcast = entry.as_ref().is_some_and(|entry| entry.broadcast);
             let cluster = entry.map(|entry| entry.cluster);
@@ -139,7 +139,7 @@ impl<'a> Surveyor<'a> {
                 .groups
                 .insert(group.clone(), GroupEvidence { cluster, is_broadcast, ..GroupEvidence::default() });
         }
-        for route in strays.iter().filter_map(|it| it.reason.kept_route()) {
+        for route in strays.iter().map(|stray| &*stray.route) {
             evidence.claims.push(route.claim());
             if let Some((group, entry)) = route.group.clone().zip(route.group_entry()) {
                 evidence.groups.insert(
@@ -155,7 +155,7 @@ impl<'a> Surveyor<'a> {
     /// Returns whether the members of `group` have an entry that no longer names `topic`.
     fn has_left_topic(&self, group: &GroupName, topic: &TopicName) -> bool {
         let routes = self.keeping.values().flatten().filter(|it| it.group.as_ref() == Some(group));
-        let mut entries = routes.filter_map(|it| it.reason.kept_route()?.group_entry());
+        let mut entries = routes.filter_map(|it| it.route.group_entry());
         entries.any(|entry| entry.for_topic(topic).is_none())
     }
 }
@@ -163,7 +163,7 @@ impl<'a> Surveyor<'a> {
 impl Survey {
     /// Returns the routes that clients keep, the one with the latest knowledge last.
     fn kept_routes(&self) -> Vec<&KeptRoute> {
-        let mut routes: Vec<_> = self.strays.iter().filter_map(|it| it.reason.kept_route()).collect();
+        let mut routes: Vec<_> = self.strays.iter().map(|stray| &*stray.route).collect();
         routes.sort_by_cached_key(|route| route.claim().record.last_event_ms());
         routes
     }
@@ -182,12 +182,7 @@ impl Survey {
     /// Completes the sentence "topic orders …" with what shows that the registry is out of date, if anything does.
     pub(crate) fn sign_of_restore(&self) -> Option<String> {
         let evidence = &self.evidence;
-        let keeping: Vec<_> = self
-            .strays
-            .iter()
-            .filter(|it| it.reason.kept_route().is_some())
-            .map(ToString::to_string)
-            .collect();
+        let keeping: Vec<_> = self.strays.iter().map(ToString::to_string).collect();
         if !keeping.is_empty() {
             let keeping: Vec<_> = keeping.iter().map(String::as_str).collect();
             return Some(format!("has clients that do not follow the registry: {}", first_few(&keeping)));

@@ -85,11 +85,6 @@ impl Group {
         Background::start(java.stdin(Stdio::piped()))
     }
 
-    /// Starts a consumer with the registration and the assignor of SDK 0.1.0.
-    pub(super) fn released(&self) -> (ZooKeeper, SyncSender<()>) {
-        (self.register("0.1.0", r#"{"proto":1,"role":"member"}"#), self.rdkafka(Some("cooperative-sticky")))
-    }
-
     pub(super) fn register(&self, version: &str, data: &'static str) -> ZooKeeper {
         let path = format!("/zms/consumergroup/{}/10.0.0.1||other||{version}||2026||1", self.fixture.topic);
         let registry = self.fixture.operator.connect();

@@ -83,7 +83,7 @@ fn no_secret_is_served() {
         ("/zms/consumergroup/g", &json!({ "schema": 1, "cluster": "reference", "topic": "t" }).to_string()),
     ]);
     fixture
-        .register("/zms/topic/t/10.0.0.1||pod||1||t||1", &json!({ "proto": 1, "token": SECRET }).to_string());
+        .register("/zms/topic/t/10.0.0.1||pod||1||t||1", &json!({ "proto": 5, "token": SECRET }).to_string());
 
     let mut command = Server::command(&fixture.operator);
     command.args(["--wait", "2s", "--acl", "open"]);

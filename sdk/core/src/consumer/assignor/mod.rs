@@ -1,7 +1,7 @@
 //! Chooses the partition assignor of a consumer that has none configured.
 //!
 //! A coordinator rejects a consumer that shares no assignor with the group's members, and librdkafka cannot offer eager
-//! and cooperative assignors together. ZMS's Java client offers only `range`, and SDK 0.1.0 only `cooperative-sticky`.
+//! and cooperative assignors together. ZMS's Java client offers only `range`.
 
 use crate::metadata::Format;
 
@@ -94,8 +94,6 @@ impl GroupDescription {
 pub enum Peer {
     /// ZMS's Java client.
     RangeOnly,
-    /// SDK 0.1.0.
-    CooperativeOnly,
     /// An SDK that negotiates its assignor.
     Negotiating,
 }
@@ -131,21 +129,15 @@ impl GroupFacts {
     }
 
     fn required(&self) -> Option<Assignor> {
-        match (self.peers.contains(&Peer::RangeOnly), self.peers.contains(&Peer::CooperativeOnly)) {
-            (true, false) => Some(Assignor::Range),
-            (false, true) => Some(Assignor::CooperativeSticky),
-            _ => None,
-        }
+        self.peers.contains(&Peer::RangeOnly).then_some(Assignor::Range)
     }
 
     fn preferred(&self) -> Assignor {
         let is_shared = self.format == Format::Properties
             || self.group.as_ref().is_some_and(|group| group.has_foreign_offsets);
-        // Java's assignor is certain. SDK 0.1.0 may have been configured, which the previous membership reveals.
         (self.live_assignor().and_then(Assignor::parse))
-            .or(self.required().filter(|required| required.is_eager()))
-            .or(self.previous)
             .or(self.required())
+            .or(self.previous)
             .unwrap_or(if is_shared { Assignor::Range } else { Assignor::CooperativeSticky })
     }
 

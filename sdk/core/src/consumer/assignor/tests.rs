@@ -1,6 +1,6 @@
 use super::{
     Assignor::{CooperativeSticky, Range, RoundRobin},
-    Peer::{CooperativeOnly, Negotiating, RangeOnly},
+    Peer::{Negotiating, RangeOnly},
     *,
 };
 
@@ -16,7 +16,7 @@ fn group(assignor: Option<&str>, client_ids: &[&str]) -> GroupFacts {
 #[test]
 fn the_live_group_decides_before_the_registry() {
     for live in [Range, RoundRobin, CooperativeSticky] {
-        for (format, peer) in [(Format::Json, CooperativeOnly), (Format::Properties, RangeOnly)] {
+        for (format, peer) in [(Format::Json, Negotiating), (Format::Properties, RangeOnly)] {
             let facts = GroupFacts { format, peers: vec![peer], ..group(Some(live.name()), &["a"]) };
             assert_eq!(Negotiation::new(&facts).assignor(), live);
         }
@@ -25,15 +25,12 @@ fn the_live_group_decides_before_the_registry() {
 
 #[test]
 fn an_empty_or_unreadable_group_gets_the_assignor_of_its_expected_members() {
-    let cases: [(_, &[Peer], _, _); 8] = [
+    let cases: [(_, &[Peer], _, _); 5] = [
         (Format::Json, &[], None, CooperativeSticky),
         (Format::Json, &[], Some(Range), Range),
-        (Format::Json, &[CooperativeOnly], Some(Range), Range),
         (Format::Properties, &[Negotiating], None, Range),
-        (Format::Properties, &[CooperativeOnly], None, CooperativeSticky),
         (Format::Properties, &[], Some(CooperativeSticky), CooperativeSticky),
         (Format::Properties, &[RangeOnly], Some(CooperativeSticky), Range),
-        (Format::Properties, &[RangeOnly, CooperativeOnly], None, Range),
     ];
     for (format, peers, previous, expected) in cases {
         for base in [group(None, &[]), GroupFacts::default()] {
@@ -70,35 +67,34 @@ fn rejections_alternate_the_protocol_while_the_assignor_is_unknown_or_unsupporte
 
 #[test]
 fn a_switch_that_other_members_do_not_follow_is_reverted_and_not_repeated() {
-    let peers = vec![Negotiating, Negotiating, CooperativeOnly];
-    let facts = GroupFacts { peers, ..group(Some("range"), &["a", "b"]) };
+    let peers = vec![Negotiating, Negotiating, RangeOnly];
+    let facts = GroupFacts { peers, ..group(Some("cooperative-sticky"), &["a", "b"]) };
     let mut negotiation = Negotiation::new(&facts);
-    for expected in [Range, CooperativeSticky] {
+    for expected in [CooperativeSticky, Range] {
         negotiation.handle_joined(&facts);
         assert_eq!(negotiation.assignor(), expected);
     }
     for _ in 0..SWITCH_CHECKS {
         negotiation.handle_rejected(&facts);
-        assert_eq!((negotiation.assignor(), negotiation.has_failed()), (CooperativeSticky, false));
+        assert_eq!((negotiation.assignor(), negotiation.has_failed()), (Range, false));
     }
     negotiation.handle_rejected(&facts);
     for _ in 0..10 {
-        assert_eq!(negotiation.assignor(), Range);
+        assert_eq!(negotiation.assignor(), CooperativeSticky);
         negotiation.handle_joined(&facts);
     }
 }
 
 #[test]
 fn members_do_not_switch_if_that_could_exclude_another_consumer() {
-    let unregistered_member = (vec![Negotiating, CooperativeOnly], group(Some("range"), &["a", "plain"]));
-    let java = (vec![Negotiating, CooperativeOnly, RangeOnly], group(Some("range"), &["a"]));
-    let unreadable = (vec![Negotiating, CooperativeOnly], GroupFacts::default());
-    for (peers, base) in [unregistered_member, java, unreadable] {
-        let facts = GroupFacts { peers, previous: Some(Range), ..base };
-        let mut negotiation = Negotiation::new(&facts);
+    let with_unregistered_member = group(Some("cooperative-sticky"), &["a", "plain"]);
+    let unreadable = GroupFacts::default();
+    for base in [with_unregistered_member, unreadable] {
+        let mut negotiation = Negotiation::new(&group(None, &[]));
+        let facts = GroupFacts { peers: vec![Negotiating, RangeOnly], ..base };
         for _ in 0..10 {
             negotiation.handle_joined(&facts);
-            assert_eq!(negotiation.assignor(), Range, "{facts:?}");
+            assert_eq!(negotiation.assignor(), CooperativeSticky, "{facts:?}");
         }
     }
 }

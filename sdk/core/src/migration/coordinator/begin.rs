@@ -125,6 +125,7 @@ impl StartContext<'_> {
         found.extend(self.state.routing_refusals(self.topic, node));
         if !self.is_forced() {
             found.extend(self.state.mixed_groups());
+            found.extend(self.state.required_upgrades());
         }
         if !self.tolerates_legacy() {
             let clients = self.state.legacy_clients(self.topic).into_iter();
@@ -220,6 +221,9 @@ impl StartContext<'_> {
         if self.tolerates_legacy() {
             let clients = self.state.legacy_clients(self.topic).into_iter();
             found.extend(clients.map(|(path, client)| Warning::LegacyClient { path, client }));
+        }
+        if self.is_forced() {
+            found.extend(self.state.outdated_clients().into_iter().map(Warning::OutdatedClient));
         }
         for (group, node) in &self.state.groups {
             if self.state.sdk_consumers(group).next().is_none() {

@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use super::{AclGrant, BrokerQuery};
 use crate::{
     metadata::name::{ClusterName, GroupName},
-    migration::{Check, Record},
+    migration::{Check, Record, registration::RegistrationName},
     text::plural,
 };
 
@@ -76,7 +76,10 @@ pub enum Blocker {
         /// The path of the topic or group.
         path: String,
     },
-    /// A registered client does not support migrations.
+    /// A registered client is older than release 0.1.5.
+    #[error("{0}")]
+    OutdatedClient(OutdatedClient),
+    /// One of ZMS's Java clients is registered.
     #[error(
         "{client} at {path} does not take part in migrations: update it, or choose strict mode or --legacy"
     )]
@@ -495,10 +498,10 @@ pub enum Blocker {
         /// The cause.
         reason: String,
     },
-    /// A registered client cannot take part in a migration that copies history.
-    #[error("{client} is too old for --copy-history")]
-    TooOldToCopy {
-        /// The client's role and registration name.
+    /// A Java producer would write behind the end of a history copy.
+    #[error("producer {client} is a Java client and does not pause, so --copy-history needs --mode strict")]
+    UnpausedInCopy {
+        /// The producer's registration name.
         client: String,
     },
 
@@ -518,9 +521,7 @@ pub enum Blocker {
         partitions: usize,
     },
     /// A registered client does not keep order when partitions are added.
-    #[error(
-        "{client}, {role}, is a Java client or an older SDK, and does not keep order when partitions are added"
-    )]
+    #[error("{client}, {role}, is a Java client, and does not keep order when partitions are added")]
     UnorderedClient {
         /// A description of the client's role.
         role: String,
@@ -572,6 +573,26 @@ impl Blocker {
             | Self::MemberSilent { client, .. } => Some(client),
             _ => None,
         }
+    }
+}
+
+/// A registered client that is older than release 0.1.5.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub struct OutdatedClient {
+    /// The group of a consumer, or `None` for a producer.
+    pub group: Option<GroupName>,
+    /// The client's registration name.
+    pub node: String,
+}
+
+impl fmt::Display for OutdatedClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let name = RegistrationName::describe(&self.node);
+        match &self.group {
+            Some(group) => write!(f, "consumer {name} of group {group}")?,
+            None => write!(f, "producer {name}")?,
+        }
+        f.write_str(" uses an SDK older than 0.1.5, and must be upgraded")
     }
 }
 
@@ -667,13 +688,15 @@ pub enum Warning {
         /// The partition count.
         partitions: usize,
     },
-    /// A client does not support migrations, so the order of its records is not guaranteed.
+    /// One of ZMS's Java clients is registered, so the order of its records is not guaranteed.
     LegacyClient {
         /// The path of the topic or group.
         path: String,
         /// The client's registration name.
         client: String,
     },
+    /// A failover goes ahead beside a client that any other migration would refuse.
+    OutdatedClient(OutdatedClient),
     /// A group has no SDK consumer. It switches only after the source is closed and fully consumed.
     NobodyAtGroup {
         /// The group.
@@ -758,6 +781,7 @@ impl fmt::Display for Warning {
             Self::LegacyClient { path, client } => {
                 write!(f, "{client} at {path} does not take part in migrations: the order of its messages is not guaranteed")
             }
+            Self::OutdatedClient(client) => write!(f, "{client}: it may not follow the failover"),
             Self::NobodyAtGroup { group } => write!(
                 f,
                 "group {group} has no SDK consumer: it switches once the source is closed and fully \

@@ -4,8 +4,8 @@ use std::borrow::Borrow;
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, CoordinatorConfig, GroupMembers,
-    NodeState, Now, ObservedState, PartitionEnds, Safeguard, SafetyOverrides, Step, TopicFacts, WriteState,
-    memory::Memory, without,
+    NodeState, Now, ObservedState, OutdatedClient, PartitionEnds, Safeguard, SafetyOverrides, Step,
+    TopicFacts, WriteState, memory::Memory, without,
 };
 use crate::{
     metadata::{
@@ -114,29 +114,50 @@ impl ObservedState {
         self.members.get(group).into_iter().flatten()
     }
 
-    /// Returns the registered consumers of a group that support migrations.
+    /// Returns the registered consumers of a group that use this SDK. A failover may meet outdated ones, which
+    /// follow its phases like the others.
     pub(super) fn sdk_consumers(
         &self,
         group: &GroupName,
     ) -> impl Iterator<Item = (&String, &RegistrationData)> {
-        self.members_of(group).filter_map(|(name, client)| Some((name, participant(client)?)))
+        self.members_of(group).filter_map(|(name, client)| Some((name, client.as_ref()?)))
     }
 
-    /// Returns the registered producers that support migrations.
+    /// Returns the registered producers that use this SDK.
     pub(super) fn sdk_producers(&self) -> impl Iterator<Item = (&String, &RegistrationData)> {
-        self.producers.iter().filter_map(|(name, client)| Some((name, participant(client)?)))
+        self.producers.iter().filter_map(|(name, client)| Some((name, client.as_ref()?)))
     }
 
-    /// Returns the entry path and registration name of each client that does not support migrations.
+    /// Returns the entry path and registration name of each of ZMS's Java clients.
     pub(super) fn legacy_clients(&self, topic: &TopicName) -> Vec<(String, String)> {
         let of = |path: String, clients: &std::collections::BTreeMap<String, Client>| {
-            let legacy = clients.iter().filter(|(_, client)| participant(client).is_none());
+            let legacy = clients.iter().filter(|(_, client)| client.is_none());
             legacy.map(|(name, _)| (path.clone(), name.clone())).collect::<Vec<_>>()
         };
         let mut found = of(path::topic(topic), &self.producers);
         let members = self.members.iter().filter(|(group, _)| self.groups.contains_key(*group));
         found.extend(members.flat_map(|(group, clients)| of(path::group(group), clients)));
         found
+    }
+
+    /// Names each registered client that is older than release 0.1.5. No flag accepts such a client: the
+    /// precautions for Java clients recognise them by their empty registrations, and would not cover it.
+    pub fn outdated_clients(&self) -> Vec<OutdatedClient> {
+        let producers = self.sdk_producers().map(|client| (None, client));
+        let members = self
+            .groups
+            .keys()
+            .flat_map(|group| self.sdk_consumers(group).map(move |client| (Some(group), client)));
+        producers
+            .chain(members)
+            .filter(|(_, (_, data))| data.is_outdated() && !without(Safeguard::CurrentClients))
+            .map(|(group, (node, _))| OutdatedClient { group: group.cloned(), node: node.clone() })
+            .collect()
+    }
+
+    /// Returns a blocker for each of the [`outdated_clients`](Self::outdated_clients).
+    pub(super) fn required_upgrades(&self) -> Vec<Blocker> {
+        self.outdated_clients().into_iter().map(Blocker::OutdatedClient).collect()
     }
 
     /// Finds groups that mix broadcast and ordinary consumers, which migrate differently.
@@ -162,10 +183,6 @@ impl ObservedState {
 /// Returns `true` if the client has registered as a broadcast consumer.
 pub(super) fn is_broadcast(client: &Client) -> bool {
     client.as_ref().is_some_and(|data| data.broadcast)
-}
-
-fn participant(client: &Client) -> Option<&RegistrationData> {
-    client.as_ref().filter(|data| data.takes_part())
 }
 
 /// Reports a driver bug: the response has the wrong variant.

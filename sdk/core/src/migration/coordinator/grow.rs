@@ -13,9 +13,7 @@ use super::{
 };
 use crate::{
     metadata::name::ClusterName,
-    migration::{
-        AckPhase, Barrier, GROW_PROTO, Growth, PartitionEnds, Phase, registration::RegistrationData,
-    },
+    migration::{AckPhase, Barrier, Growth, PartitionEnds, Phase, registration::RegistrationData},
 };
 
 /// A `CreatePartitions` request. The rules of [`Step::Broker`] apply to it.
@@ -98,6 +96,7 @@ impl StepContext<'_> {
     fn prepare_growth(&self, growth: Growth, memory: &mut Memory) -> Decision {
         memory.attempt_failed(self.settings.back_off, self.now.monotonic);
         let mut blockers = self.state.unreadable_nodes();
+        blockers.extend(self.state.required_upgrades());
         blockers.extend(self.unready_producers());
         blockers.extend(self.awaited_members(|data| self.is_of_round(data)));
         blockers.extend(self.unaccepted_clients());
@@ -227,7 +226,7 @@ impl StepContext<'_> {
         let mut found = Vec::new();
         for group in self.state.groups.keys() {
             let members = self.state.sdk_consumers(group);
-            let late = members.filter(|(_, data)| data.proto >= GROW_PROTO && !has_acknowledged(data));
+            let late = members.filter(|(_, data)| !has_acknowledged(data));
             found.extend(
                 late.map(|(client, _)| Blocker::MemberSilent {
                     group: group.clone(),

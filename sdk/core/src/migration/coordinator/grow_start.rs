@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     metadata::{MAX_SIZE, TopicMeta, name::TopicName, path},
-    migration::{Barrier, GROW_PROTO, GrowRequest, Mode, Phase, Record, Versioned, Write, WriteOp},
+    migration::{Barrier, GrowRequest, Mode, Phase, Record, Versioned, Write, WriteOp},
     stats::statistics::is_internal,
 };
 
@@ -115,6 +115,7 @@ impl Coordinator {
         let mut found = state.unreadable_nodes();
         found.extend(is_internal(self.topic.as_str()).then_some(Blocker::NotRegistered));
         found.extend(state.routing_refusals(&self.topic, entry));
+        found.extend(state.required_upgrades());
         found
     }
 
@@ -145,7 +146,7 @@ impl Coordinator {
 }
 
 impl ObservedState {
-    /// Names each registered client that does not keep order when partitions are added.
+    /// Names each registered Java client, because it does not keep order when partitions are added.
     pub fn unordered_clients(&self, topic: &TopicName) -> Vec<Blocker> {
         let producers = self.producers.iter().map(|client| (format!("a producer of {topic}"), client));
         let members = self.groups.keys().flat_map(|group| {
@@ -153,7 +154,7 @@ impl ObservedState {
         });
         producers
             .chain(members)
-            .filter(|(_, (_, data))| data.as_ref().is_none_or(|data| data.proto < GROW_PROTO))
+            .filter(|(_, (_, data))| data.is_none())
             .map(|(role, (client, _))| Blocker::UnorderedClient { role, client: client.clone() })
             .collect()
     }

@@ -47,7 +47,7 @@ mod suspected_writer;
 mod unknown_writers;
 mod unread;
 
-pub use self::blocker::{Blocker, Warning};
+pub use self::blocker::{Blocker, OutdatedClient, Warning};
 pub use self::broker_fence_choice::{FenceQuery, FenceResponse};
 pub use self::observed::{
     BrokerQuery, BrokerResponse, Client, Commit, GroupMembers, NodeState, ObservedState, PartitionEnds,

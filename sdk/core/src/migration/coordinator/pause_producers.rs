@@ -42,6 +42,8 @@ impl StepContext<'_> {
     }
 
     fn try_cutover(&self, memory: &mut Memory) -> Decision {
+        // This is the last moment at which a client that has registered since `prepare` can be refused.
+        wait_for_all(self.state.required_upgrades())?;
         if let Some(growth) = self.migration().growth() {
             return self.store_barrier(growth, memory);
         }
@@ -190,6 +192,7 @@ pub(super) fn aborts_attempt(blocker: &Blocker) -> bool {
             | Blocker::OpenTransaction { .. }
             | Blocker::Incomplete { .. }
             | Blocker::Legacy { .. }
+            | Blocker::OutdatedClient(_)
             | Blocker::UnorderedClient { .. }
     )
 }

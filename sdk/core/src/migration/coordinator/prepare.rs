@@ -26,6 +26,7 @@ impl StepContext<'_> {
         let mut blockers = self.state.unreadable_nodes();
         blockers.extend(self.group_conflicts(&[self.from]));
         blockers.extend(self.state.mixed_groups());
+        blockers.extend(self.state.required_upgrades());
         blockers.extend(self.unready_clients());
         self.await_clients(blockers, memory)?;
         if self.has_passed_check(memory) {

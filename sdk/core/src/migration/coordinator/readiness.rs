@@ -12,9 +12,7 @@ use super::{
     memory::Memory,
     without,
 };
-use crate::migration::{
-    CHECK_PROTO, Record, attempts::within_delivery_timeout, registration::RegistrationData,
-};
+use crate::migration::{Record, attempts::within_delivery_timeout, registration::RegistrationData};
 
 /// Clients have at least this long to acknowledge. It leaves a held send the time to finish within a second.
 const MIN_LIMIT: Duration = Duration::from_millis(600);
@@ -157,9 +155,7 @@ impl StepContext<'_> {
         if self.pausing_clients().any(|data| self.is_of_round(data)) {
             check.quickest.get_or_insert(now.saturating_sub(check.began));
         }
-        // Earlier versions report the time since their last delivery report, even if that was a failure.
-        let answers =
-            self.pausing_clients().filter(|data| data.proto >= CHECK_PROTO && self.is_of_round(data));
+        let answers = self.pausing_clients().filter(|data| self.is_of_round(data));
         let ages = answers.map(|data| Duration::from_millis(data.oldest_in_flight_ms));
         check.oldest_send = ages.fold(check.oldest_send, Duration::max);
         let is_unanswered = |blocker: &Blocker| {
@@ -186,7 +182,7 @@ impl StepContext<'_> {
     /// Fails with the step that begins a check, unless there is no client to ask.
     pub(super) fn begin_check(&self, memory: &mut Memory) -> Decision<()> {
         self.watch_suspected_writer(memory)?;
-        // The model shows the second safeguard with a coordinator that makes no check, like earlier versions.
+        // The model shows the second safeguard with a coordinator that makes no check.
         let is_skipped = without(Safeguard::ReadinessCheck) || without(Safeguard::AckOfRound);
         // A check that has begun is repeated even then, so that the driver sees a new round.
         let is_needless = self.pausing_clients().next().is_none() && !self.migration().is_checking();

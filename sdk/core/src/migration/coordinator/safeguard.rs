@@ -29,6 +29,8 @@ pub(crate) enum Safeguard {
     OwnStart,
     /// Producers are not paused until every consumer has joined the target.
     ReadyMembers,
+    /// Only a failover starts or cuts over while a client of an earlier protocol version is registered.
+    CurrentClients,
     /// The coordinator switches groups too.
     CoordinatorMoves,
     /// The coordinator commits as a member of the group.

@@ -113,7 +113,7 @@ pub struct MigrationRequest {
     pub to: ClusterName,
     /// The ordering guarantee.
     pub mode: Mode,
-    /// Accept registered clients that do not support migrations.
+    /// Accept ZMS's Java clients, which do not take part in migrations.
     pub legacy: bool,
     /// The longest time that producers are paused in one cutover attempt. Zero selects the default, which
     /// follows their round trips.

@@ -12,7 +12,6 @@ use super::{
     memory::Memory,
     readiness::ReadinessMemory,
 };
-use crate::migration::CHECK_PROTO;
 
 /// The time between the two readings, in quiet periods.
 const PERIODS: u32 = 5;
@@ -55,8 +54,7 @@ impl StepContext<'_> {
     /// Succeeds once both readings are made, or no writer is suspected. A readiness check follows.
     pub(super) fn watch_suspected_writer(&self, memory: &mut Memory) -> Decision<()> {
         let now = self.now.monotonic;
-        let can_tell = self.state.sdk_producers().all(|(_, data)| data.proto >= CHECK_PROTO);
-        memory.writers.suspect.take_if(|it| !can_tell || now.saturating_sub(it.found_at) >= MAX_WAIT);
+        memory.writers.suspect.take_if(|it| now.saturating_sub(it.found_at) >= MAX_WAIT);
         let Some(SuspectedWriter { stage, .. }) = &mut memory.writers.suspect else { return Ok(()) };
         let watching = |left| Err(wait(Blocker::WatchingWrites { cluster: self.from.clone(), left }));
         match stage {

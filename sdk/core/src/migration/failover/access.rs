@@ -5,10 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{ClientReport, TrialResult};
 use crate::{
     metadata::name::{ClusterName, GroupName},
-    migration::{
-        CHECK_PROTO,
-        registration::{RegistrationData, RegistrationName},
-    },
+    migration::registration::{RegistrationData, RegistrationName},
 };
 
 /// The number of clients that a description names for each finding.
@@ -37,7 +34,7 @@ impl StandbyAccess {
     pub fn add(&mut self, standby: &ClusterName, group: Option<&GroupName>, name: &str, data: &[u8]) {
         let finding = match ClientReport::parse(data).standby {
             Some((cluster, result)) if cluster == *standby => Finding::Tried(result),
-            _ if RegistrationData::parse(data).is_some_and(|it| it.proto >= CHECK_PROTO) => Finding::Pending,
+            _ if RegistrationData::parse(data).is_some_and(|it| !it.is_outdated()) => Finding::Pending,
             _ => Finding::TooOld,
         };
         let is_proven = finding == Finding::Tried(TrialResult::Usable);

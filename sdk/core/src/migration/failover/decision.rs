@@ -113,8 +113,6 @@ pub enum Obstacle {
     FewReports(Reporting),
     /// No controller acts.
     NoLeader,
-    /// The controller that acts is of an earlier release.
-    OutdatedLeader,
 }
 
 impl fmt::Display for Obstacle {
@@ -154,13 +152,10 @@ impl fmt::Display for Obstacle {
             }
             Self::FewReports(Reporting { reporting, registered }) => write!(
                 f,
-                "{reporting} of {} can confirm an outage; Java clients and earlier releases cannot",
+                "{reporting} of {} can confirm an outage; Java clients cannot",
                 plural(registered, "producer")
             ),
             Self::NoLeader => f.write_str("no controller runs"),
-            Self::OutdatedLeader => {
-                f.write_str("the leading controller is of an earlier release, which misses a lost quorum")
-            }
         }
     }
 }

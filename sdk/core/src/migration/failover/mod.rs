@@ -20,7 +20,7 @@ pub use self::{
 // For the SDK's controller and clients.
 pub use self::{
     access::StandbyAccess,
-    readiness::{Leader, Readiness, Reporting, StandbyCheck, assess},
+    readiness::{Readiness, Reporting, StandbyCheck, assess},
     report::{ClientReport, Sends, TrialResult},
     writes::{Brokers, Placement, WriteHealth, Writes},
 };

@@ -10,17 +10,6 @@ use crate::{
     migration::{Safeguard, without},
 };
 
-/// The controller that acts.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Leader {
-    /// There is none.
-    None,
-    /// It is of an earlier release, which takes any response for health.
-    Outdated,
-    /// It decides like this one.
-    Current,
-}
-
 /// How many of a topic's producers can confirm an outage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Reporting {
@@ -69,8 +58,8 @@ pub struct Readiness {
     pub producers: Option<Reporting>,
     /// The clients' trials of the standby, which are read together with the producers or the votes.
     pub access: StandbyAccess,
-    /// The controller that would act.
-    pub leader: Leader,
+    /// A controller runs that would act.
+    pub has_leader: bool,
 }
 
 /// Returns what a controller should do about a topic now. Unlike [`decide`], it returns
@@ -108,12 +97,15 @@ impl Readiness {
         if let Some(problem) = check.problem.as_ref().or(self.dead_letters.as_ref()) {
             return Some(Obstacle::NotReady(problem.clone()));
         }
-        match self.leader {
-            _ if self.access.fails_any() => Some(self.unproven()),
-            _ if producers.reporting * 2 <= producers.registered => Some(Obstacle::FewReports(producers)),
-            Leader::None => Some(Obstacle::NoLeader),
-            Leader::Outdated => Some(Obstacle::OutdatedLeader),
-            Leader::Current => self.access.lacks_proof().then(|| self.unproven()),
+        if self.access.fails_any() {
+            return Some(self.unproven());
         }
+        if producers.reporting * 2 <= producers.registered {
+            return Some(Obstacle::FewReports(producers));
+        }
+        if !self.has_leader {
+            return Some(Obstacle::NoLeader);
+        }
+        self.access.lacks_proof().then(|| self.unproven())
     }
 }

@@ -274,6 +274,7 @@ impl Scenario {
         let step = state.coordinators[who].machine.as_mut().expect("a coordinator").step(now, &observed);
         self.check_quiet_period(state, &step);
         self.check_java_step(state, &step);
+        state.check_outdated_clients(&observed, &step);
         self.check_awaited_producers(state, &step, now);
         self.end_unfenced_writes(state, &step);
         let fences = self.fence.map(|_| self.fence_response(state));

@@ -12,7 +12,7 @@ use crate::{
     migration::{
         FinishedMigration, Mode, Now, PastOutcome, Phase, Record, Safeguard,
         failover::{
-            ClientReport, Decision, FailoverPolicy, Leader, Probe, ProbeOutcome, ProducerReport, Readiness,
+            ClientReport, Decision, FailoverPolicy, Probe, ProbeOutcome, ProducerReport, Readiness,
             Reporting, Sends, StandbyAccess, StandbyCheck, TopicSituation, TrialResult, Votes, WriteHealth,
             Writes, assess, mark_as_controller,
         },
@@ -286,7 +286,7 @@ impl State {
             dead_letters: None,
             producers: Some(Reporting::count(&entry.cluster, &reports)),
             access: self.access(),
-            leader: Leader::Current,
+            has_leader: true,
         };
         if assess(&situation, &readiness) == Decision::CountVotes {
             situation.votes = Some(Votes::on_outage(&entry.cluster, readiness.source_responds, &reports));

@@ -17,6 +17,7 @@ mod liveness;
 mod manual_switch;
 mod members;
 mod nodes;
+mod outdated_clients;
 mod placeholders;
 mod plain_producers;
 mod producers;

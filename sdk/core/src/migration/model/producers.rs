@@ -43,6 +43,8 @@ pub(super) struct Producer {
     pub(super) registers_late: bool,
     /// The version of the topic's entry when such a client registered.
     pub(super) watches_since: Option<i32>,
+    /// It states an earlier protocol version.
+    pub(super) is_outdated: bool,
     pub(super) status: Status,
     pub(super) part: ProducerParticipant,
     session: u64,
@@ -83,6 +85,7 @@ impl Producer {
             java,
             registers_late: false,
             watches_since: None,
+            is_outdated: false,
             status: Status::Off,
             part: ProducerParticipant::new(topic_name(), Duration::ZERO),
             session: 0,
@@ -124,7 +127,9 @@ impl Producer {
     }
 
     fn publish(&mut self) {
-        self.registered = Some(self.part.data(self.session));
+        let mut data = self.part.data(self.session);
+        data.proto -= u32::from(self.is_outdated);
+        self.registered = Some(data);
         self.published_ranges = self.part.acked_ranges(self.session).cloned().unwrap_or_default();
         self.is_unpublished = false;
     }
@@ -167,6 +172,8 @@ pub(super) enum Event {
     Freezes,
     Thaws,
     AnswersCheck,
+    /// Its registration is replaced by one with the current protocol version.
+    Upgrades,
 }
 
 impl Scenario {
@@ -230,6 +237,9 @@ impl Scenario {
         }
         if producer.withheld.is_some() && is_idle {
             may(Event::AnswersCheck);
+        }
+        if producer.is_outdated && self.mode != Mode::Forced {
+            may(Event::Upgrades);
         }
         if producer.is_unpublished {
             may(Event::Acknowledges);
@@ -298,6 +308,10 @@ impl Scenario {
             Event::Freezes => {
                 state.budgets.freezes -= 1;
                 state.producers[who].frozen_in = state.record().map(|record| record.value.round);
+            }
+            Event::Upgrades => {
+                state.producers[who].is_outdated = false;
+                state.producers[who].publish();
             }
             Event::Thaws => state.producers[who].frozen_in = None,
             Event::AnswersCheck => {

@@ -34,7 +34,9 @@ pub(super) struct Scenario {
     pub(super) offline_producers: Set,
     /// A Java producer that starts late reads its route before it registers.
     pub(super) java_registers_late: bool,
-    /// The producers that report no acknowledged ranges: those of version 0.1.0, or with `acks=0`.
+    /// The producers that register with an earlier protocol version. Except in a failover, they are upgraded.
+    pub(super) outdated_producers: Set,
+    /// The producers that report no acknowledged ranges, as with `acks=0`.
     pub(super) producers_without_ranges: Set,
     pub(super) quiet: QuietPeriod,
     /// The number of messages per producer.
@@ -117,6 +119,7 @@ impl Default for Scenario {
             java_producers: 0,
             offline_producers: 0,
             java_registers_late: false,
+            outdated_producers: 0,
             producers_without_ranges: 0,
             quiet: QuietPeriod::Zero,
             messages: 1,
@@ -335,6 +338,9 @@ impl Scenario {
         state.brokers[B].commits[0] = self.old_commit.map(|offset| (offset, None));
         for who in (0..self.producers).filter(|who| is_in(self.java_producers & self.late_producers, *who)) {
             state.producers[who].registers_late = self.java_registers_late;
+        }
+        for who in (0..self.producers).filter(|who| is_in(self.outdated_producers, *who)) {
+            state.producers[who].is_outdated = true;
         }
         self.start_clients(&mut state);
         let mut state = self.advance_to_first_phase(state);

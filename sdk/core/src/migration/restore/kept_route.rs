@@ -31,6 +31,13 @@ pub struct KeptRoute {
     nodes: BTreeMap<String, String>,
 }
 
+impl std::fmt::Display for KeptRoute {
+    /// Completes a sentence whose subject is the client.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "stays on {}, although {}", self.cluster, self.disagreement)
+    }
+}
+
 impl KeptRoute {
     /// Leaves out the clusters' entries, because they may hold secrets and anyone may read a registration. It
     /// also leaves out the largest nodes until the others fit; a repair then takes their offsets from the

@@ -9,7 +9,6 @@ mod client;
 mod evidence;
 mod kept_route;
 mod rebuild;
-mod stray;
 #[cfg(test)]
 mod tests;
 
@@ -18,13 +17,9 @@ pub use self::{
     evidence::{Claim, CopyEvidence, CopyState, Doubt, Evidence, GroupEvidence, locate},
     kept_route::KeptRoute,
     rebuild::{Repair, rebuild},
-    stray::Stray,
 };
 use super::{History, Phase, Record};
 use crate::metadata::name::ClusterName;
-
-/// The lowest protocol version of a client that follows a restored registry, or says that it does not.
-pub const RESTORE_PROTO: u32 = 5;
 
 const REPAIRED_AT: &str = "repairedAt";
 

@@ -9,7 +9,7 @@ async fn each_phase_is_acknowledged_and_every_send_arrives_once_and_in_order() {
     let fixture = MigrationFixture::on("a").await;
     let registration = fixture.registration().await.unwrap();
     assert!(
-        registration.takes_part() && registration.ack.is_none() && registration.delivery_timeout_ms > 0,
+        !registration.is_outdated() && registration.ack.is_none() && registration.delivery_timeout_ms > 0,
         "{registration:?}"
     );
     fixture.write(record("init", 0)).await;

@@ -15,8 +15,7 @@ use super::{
 };
 use crate::{
     migration::{
-        COPY_PROTO, CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase,
-        registration::RegistrationData, rollback::Rollback,
+        CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase, rollback::Rollback,
     },
     text::plural,
 };
@@ -70,22 +69,11 @@ impl Coordinator {
 }
 
 impl ObservedState {
-    /// Returns the registered clients that prevent a history copy in `mode`.
-    pub fn too_old_to_copy(&self, mode: &Mode) -> Vec<Blocker> {
-        let mut found = Vec::new();
-        for group in self.groups.keys() {
-            let old = self.sdk_consumers(group).filter(|(_, data)| data.proto < COPY_PROTO);
-            found.extend(old.map(|(name, _)| format!("consumer {name} of group {group}")));
-        }
+    /// Returns the Java producers that prevent a history copy in `mode`, because they do not pause.
+    pub fn unpaused_in_copy(&self, mode: &Mode) -> Vec<Blocker> {
         // Strict mode stops these producers at the broker.
-        if *mode != Mode::Strict {
-            for (name, client) in &self.producers {
-                if !client.as_ref().is_some_and(RegistrationData::takes_part) {
-                    found.push(format!("producer {name}"));
-                }
-            }
-        }
-        found.into_iter().map(|client| Blocker::TooOldToCopy { client }).collect()
+        let java = self.producers.iter().filter(|(_, client)| client.is_none() && *mode != Mode::Strict);
+        java.map(|(name, _)| Blocker::UnpausedInCopy { client: name.clone() }).collect()
     }
 }
 
@@ -182,7 +170,8 @@ impl StepContext<'_> {
     }
 
     fn copy_bulk(&self, memory: &mut Memory) -> Decision {
-        let mut blockers = self.state.too_old_to_copy(&self.migration().mode);
+        let mut blockers = self.state.unpaused_in_copy(&self.migration().mode);
+        blockers.extend(self.state.required_upgrades());
         let offsets = match self.own_copier(memory) {
             Err(Step::Wait(mut found)) => {
                 if blockers.is_empty() && !self.copy.has_copier {
