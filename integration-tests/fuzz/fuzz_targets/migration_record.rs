@@ -20,8 +20,6 @@ const RECORD_FIELDS: &str = "schema id phase mode round from to fromKafkaId toKa
     wasClosed legacy holdLimitMs coordinator startedAt touched history";
 const OFFSETS_FIELDS: &str = "schema id drainTo finalTo baseStart";
 const GROUP_FIELDS: &str = "schema id kind startAt fromAt state";
-/// The guard node parses as a group record, and is never encoded from it.
-const GUARD: &[u8] = br#"{"schema":2,"guard":1}"#;
 
 fuzz_mutator!(|data: &mut [u8], size: usize, max: usize, seed: u32| {
     zms_fuzz::mutate(data, size, max, seed)
@@ -37,7 +35,7 @@ fuzz_target!(|data: &[u8]| {
     if let Some(encoded) = round_trip(data, CutoverOffsets::parse, CutoverOffsets::encode) {
         check_unknown_fields(data, &encoded, OFFSETS_FIELDS);
     }
-    if let Some(encoded) = round_trip(data, GroupRecord::parse, GroupRecord::encode).filter(|_| data != GUARD)
+    if let Some(encoded) = round_trip(data, GroupRecord::parse, GroupRecord::encode)
     {
         check_unknown_fields(data, &encoded, GROUP_FIELDS);
     }

@@ -363,7 +363,7 @@ impl Driver {
         }
         tracing::info!(topic = %self.topic, write = %write.purpose, "advancing the migration");
         // `write` stays unchanged: after a rejection, the coordinator compares its size with that of its next write.
-        let mut complete = write.clone().guarded(&self.topic, state);
+        let mut complete = write.clone();
         if let Some(options) = options {
             complete = complete.accepting(&self.topic, |risk| options.accepts(risk));
             if let Some(period) = options.awaits_producers() {

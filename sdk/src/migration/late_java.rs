@@ -110,7 +110,7 @@ pub(super) async fn notify(shared: &Shared, topic: &TopicName) -> Result<(), Reg
         return Ok(());
     };
     tracing::info!(%topic, write = %write.purpose, "advancing the migration");
-    commit(&**registry, write.guarded(topic, &state)).await
+    commit(&**registry, write).await
 }
 
 /// Returns the cutover's place in the registry's order, for a record that does not have it yet.

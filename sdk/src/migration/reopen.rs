@@ -156,7 +156,7 @@ fn forget_fence(topic: &TopicName, cluster: &ClusterName, state: &ObservedState)
     record.forget_fence(cluster);
     let set = WriteOp::Set { path: path::migration(topic), data: record.encode(), version: stored.version };
     let write = Write { purpose: format!("reopen {topic} on {cluster}"), ops: vec![set] };
-    (record != stored.value).then(|| write.guarded(topic, state))
+    (record != stored.value).then_some(write)
 }
 
 fn refused(blocker: Blocker) -> MigrationError {

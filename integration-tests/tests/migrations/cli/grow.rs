@@ -26,7 +26,6 @@ use zms_sdk::{
 const PROGRESS: u64 = 20;
 const GROW: &str = "topic grow $T --partitions 5";
 const RECORD: &str = "/zms/migration/$T";
-const GUARD: &str = "/zms/migration/$T/g-upgrade-zmsctl-to-migrate-this-topic";
 /// The registration of a producer whose acknowledgements the test writes.
 const SCRIPTED: &str = "/zms/topic/$T/scripted";
 
@@ -229,14 +228,12 @@ fn a_killed_increase_is_resumed_and_the_topic_then_migrates() {
     load.await_more_rounds();
     assert_eq!(fixture.status()["mode"], "grow");
     assert_eq!(fixture.replicas(fixture.source()).len(), 2);
-    assert_contains(&fixture.node(GUARD).unwrap(), "guard");
     assert_contains(&fixture.migrate("").expect(5).stderr, "must end first");
     let report = fixture.run("doctor --topic $T -o json").json();
     assert_found(&report, "warning", &fixture.expand("topic $T"), "unfinished partition increase");
 
     fixture.unregister(SCRIPTED);
     assert_contains(&fixture.done(GROW), "were added on a");
-    assert_eq!(fixture.node(GUARD).unwrap(), "");
     assert_contains(&fixture.done("migrate status $T"), "never migrated");
     load.await_more_rounds();
     group.await_barrier();

@@ -113,7 +113,6 @@ fn reopening_a_deleted_topic_removes_only_the_added_acls() {
             "topicMissing"
         );
         assert_eq!(fixture.acls(), before);
-        assert!(!fixture.is_guarded());
     }
 }
 

@@ -99,11 +99,10 @@ fn an_open_transaction_is_consumed_and_later_markers_do_not_delay_the_end() {
 fn doctor_prints_the_command_that_reopens_a_live_topic() {
     let fixture = deployment(Shared::get().a(), &[]);
     fixture.migrate_fenced("--to b");
-    assert!(fixture.is_guarded());
     fixture.run("topic set $T --cluster a --force").expect(0);
     fixture.run_remedy(&fixture.run("doctor").expect(20).stdout, "topic reopen");
     assert_eq!(fixture.write_directly(), Ok(()));
-    assert!(fixture.settings().is_empty() && !fixture.is_guarded());
+    assert!(fixture.settings().is_empty());
     assert_eq!(fixture.run("topic reopen $T -o json").expect(0).json()["outcome"], "alreadyOpen");
     fixture.run("topic reopen $T --cluster nowhere").expect(3);
     fixture.run("topic reopen nothing --cluster a").expect(3);

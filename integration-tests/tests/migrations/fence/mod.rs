@@ -58,8 +58,6 @@ trait FenceSteps {
     fn run_remedy(&self, output: &str, start: &str) -> Exited;
     fn record(&self) -> String;
     fn set_record(&self, record: &Value);
-    /// Whether the guard node has a schema that version 0.1.0 refuses.
-    fn is_guarded(&self) -> bool;
     fn client(&self) -> ClientConfig;
     fn write_directly(&self) -> Result<(), RDKafkaErrorCode>;
     /// The topic's own settings on the source, as `name=value` in order.
@@ -123,11 +121,6 @@ impl FenceSteps for Deployment {
             Some(node) => drop(block_on(self.registry().set(&path, data, node.version)).unwrap()),
             None => block_on(self.registry().create(&path, data)).unwrap(),
         }
-    }
-
-    fn is_guarded(&self) -> bool {
-        let guard = self.node("/zms/migration/$T/g-upgrade-zmsctl-to-migrate-this-topic");
-        guard.is_some_and(|data| data.contains(r#""schema":2"#))
     }
 
     fn client(&self) -> ClientConfig {

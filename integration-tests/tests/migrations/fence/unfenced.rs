@@ -19,7 +19,6 @@ fn kafka_2_2_refuses_strict_mode_and_ends_unfenced() {
 
     let report = fixture.run(&format!("topic migrate $T --to b --mode ordered {QUICK}")).expect(0).stdout;
     assert_contains(&report, "unfenced; the old cluster still accepts writes");
-    assert!(!fixture.is_guarded());
     assert!(!fixture.run_remedy(&report, "doctor").stdout.contains("migrated away"));
     fixture.write_directly().unwrap();
     assert_contains(&fixture.run_remedy(&report, "doctor").stdout, "received 1 record on cluster a after");

@@ -44,7 +44,6 @@ fn empty_nodes_left_by_a_crash_count_as_absent_and_are_reported() {
             "migration/$T/history",
             "migration/$T/g-$T",
             "migration/$T/g-unused",
-            "migration/$T/g-upgrade-zmsctl-to-migrate-this-topic",
         ] {
             registry.create(&format!("/zms/{}", path.replace("$T", &topic)), "".into()).await.unwrap();
         }

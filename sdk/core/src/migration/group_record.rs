@@ -6,6 +6,9 @@ use super::codec::{self, NodeWriter, OtherFields};
 use crate::metadata::MetaError;
 
 const KNOWN: &[&str] = &["schema", "id", "kind", "startAt", "fromAt", "state"];
+/// Releases 0.1.1 to 0.1.5 have stored this in `<record>/g-upgrade-zmsctl-to-migrate-this-topic`. It counts as
+/// an empty node, because its schema would otherwise stop every migration of the topic.
+const GUARD: &[u8] = br#"{"schema":2,"guard":1}"#;
 
 /// A group's state in the current migration, stored at `<record>/g-<group>`. Offsets are indexed by partition.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -55,8 +58,8 @@ impl GroupRecord {
     /// # Errors
     /// Returns a [`MetaError`] that names the path and the invalid field. An unknown kind or state is an error.
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
-        if let Some(guard) = super::guard::parse(data) {
-            return Ok(Some(guard));
+        if data == GUARD {
+            return Ok(None);
         }
         let Some(document) = codec::open(path, data)? else { return Ok(None) };
         let kind = match codec::text(&document, "kind")?.as_str() {

@@ -28,7 +28,6 @@
 //! | `<record>` | [`Record`], under 2 KiB apart from its [`Barrier`]s, never deleted | all three machines |
 //! | `<record>/offsets` | [`CutoverOffsets`] | the coordinator |
 //! | `<record>/g-<group>` | [`GroupRecord`] | the coordinator, and consumers when the group switches |
-//! | `<record>/g-upgrade-zmsctl-to-migrate-this-topic` | the guard against coordinators of version 0.1.0 | the driver, through [`Write::guarded`] |
 //! | `<record>/g-wait-until-zmsctl-has-deleted-a-copy-*` | the ephemeral lock of a deletion | `zmsctl` |
 //! | `<record>/history` | [`History`] | the coordinator |
 //! | `<record>/p-<group>` | a group that does not read the registry | the driver, a controller and `zmsctl` |
@@ -54,7 +53,6 @@ mod deletion_lock;
 pub mod failover;
 mod group_record;
 mod growth;
-mod guard;
 pub mod hand_over;
 mod late_java;
 mod member;

@@ -346,10 +346,6 @@ impl Record {
         self.closed.to &= self.to.as_ref() != Some(cluster);
     }
 
-    pub(super) fn has_write_fences(&self) -> bool {
-        self.others.get(FENCES).is_some()
-    }
-
     pub(super) fn set_write_fence(&mut self, cluster: &ClusterName, fence: Option<&WriteFence>) {
         let mut fences: Map =
             self.others.get(FENCES).and_then(|all| all.as_object().cloned()).unwrap_or_default();

@@ -79,10 +79,10 @@ fn group_records_round_trip() {
 }
 
 #[test]
-fn the_guard_against_version_0_1_0_is_readable() {
+fn a_guard_node_counts_as_empty() {
     let guard = "upgrade-zmsctl-to-migrate-this-topic".parse().unwrap();
     for (path, data) in released("0.1.1", |topic| path::migration_group(topic, &guard)) {
-        assert_eq!(GroupRecord::parse(&path, data.as_bytes()).unwrap().unwrap().state, GroupState::Moved);
+        assert_eq!(GroupRecord::parse(&path, data.as_bytes()), Ok(None));
     }
 }
 

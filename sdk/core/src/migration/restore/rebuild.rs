@@ -43,11 +43,7 @@ impl Repair {
         let offsets = self.offsets.iter().map(|offsets| (path::migration_offsets(topic), offsets.encode()));
         let parts =
             self.parts.iter().map(|(group, part)| (path::migration_group(topic, group), part.encode()));
-        [(path::migration_history(topic), history), self.record.guard_node(topic)]
-            .into_iter()
-            .chain(offsets)
-            .chain(parts)
-            .collect()
+        std::iter::once((path::migration_history(topic), history)).chain(offsets).chain(parts).collect()
     }
 }
 
