@@ -115,7 +115,7 @@ impl Monitor {
 
 /// Returns whether both clusters are up, and only the topic's readiness keeps it from being protected.
 fn is_unready(decision: &Decision) -> bool {
-    use Obstacle::{FewReports, NoLeader, NotReady, OutdatedLeader, Unchecked};
+    use Obstacle::{FewReports, NoLeader, NotReady, Unchecked};
     matches!(decision, Decision::Unprotected(Unchecked | NotReady(_) | FewReports(_) | NoLeader))
 }
 
