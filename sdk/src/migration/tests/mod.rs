@@ -265,10 +265,11 @@ async fn only_a_failover_accepts_a_client_of_version_0_1_4() {
     let path = "/zms/consumergroup/billing/10.0.0.7||pod||0.1.4||now||1";
     deployment.registry.register(path, r#"{"proto":4,"role":"member"}"#.into()).await.unwrap();
     let plan = async |mode| {
-        let options = to_b().mode(mode).legacy(true);
+        let options = to_b().mode(mode).accept_legacy();
         deployment.migrator().plan(&topic("orders"), &options).await.unwrap()
     };
-    let named = "consumer pod at 10.0.0.7 of group billing uses an SDK older than 0.1.5, and must be upgraded";
+    let named =
+        "consumer pod at 10.0.0.7 of group billing uses an SDK older than 0.1.5, and must be upgraded";
     for mode in [Mode::Ordered, Mode::Strict, Mode::Fast] {
         let refusals: Vec<_> = plan(mode).await.refusals.iter().map(ToString::to_string).collect();
         assert_eq!(refusals, [named]);
