@@ -5,7 +5,7 @@ use std::collections::HashSet;
 
 use zms_core::{
     metadata::{name::TopicName, path},
-    migration::{CutoverOffsets, GroupRecord, GroupState, History, Mode, OtherFields, Phase, Record},
+    migration::{CutoverOffsets, GroupRecord, History, Mode, OtherFields, Phase, Record},
 };
 
 use crate::RELEASES;
