@@ -28,3 +28,21 @@ fn released_metadata_with_a_context_is_read_whole_and_written_unchanged() {
         assert_eq!(CommitContext::decode(offset, text).append_to(offset, &progress), text);
     }
 }
+
+#[test]
+fn the_start_offset_of_a_plain_group_and_the_mark_of_a_reader_without_a_registry_round_trip() {
+    for commit in crate::fixture("0.1.5", "commit-metadata.jsonl") {
+        let offset = commit["offset"].as_i64().unwrap();
+        let text = commit["metadata"].as_str().unwrap();
+        let written = if commit["of"] == "plain start" {
+            let tag = StartTag::of_commit(offset, text).unwrap();
+            assert!(tag.is_of_plain_group());
+            tag.to_metadata()
+        } else {
+            let progress = CommitMetadata::decode(offset, text).unwrap().encode(offset, 4_000);
+            let words = CommitContext::decode(offset, text).append_to(offset, &progress);
+            CommitMetadata::marked(words, CommitMetadata::is_without_registry(text))
+        };
+        assert_eq!(written, text);
+    }
+}

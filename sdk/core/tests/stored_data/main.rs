@@ -5,6 +5,7 @@
 mod added_fields;
 mod commit_metadata;
 mod entries;
+mod every_form;
 mod migration;
 mod ownership;
 mod plain_groups;

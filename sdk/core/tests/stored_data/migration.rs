@@ -27,7 +27,7 @@ fn records_of_every_phase_and_mode_round_trip() {
 
     let mut phases = HashSet::new();
     let mut modes = HashSet::new();
-    for release in RELEASES.into_iter().chain(["0.1.2", "0.1.3", "0.1.4"]) {
+    for release in RELEASES.into_iter().chain(["0.1.2", "0.1.3", "0.1.4", "0.1.5"]) {
         for (path, data) in released(release, path::migration) {
             let record = Record::parse(&path, data.as_bytes()).unwrap().unwrap();
             // The placeholder that is created with a topic is not written by `encode`.
