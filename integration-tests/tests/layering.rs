@@ -245,8 +245,11 @@ fn checker<'a>(rules: &'a Rules, source: &'a str) -> Checker<'a> {
 
 #[test]
 fn imports_point_one_way() {
-    let checkers =
-        [checker(&SDK, "../sdk/src"), checker(&CORE, "../sdk/core/src"), checker(&ZMSCTL, "../zmsctl/src")];
+    let checkers = [
+        checker(&SDK, "../sdk/client/src"),
+        checker(&CORE, "../sdk/core/src"),
+        checker(&ZMSCTL, "../zmsctl/src"),
+    ];
     let violations = checkers.map(|mut checker| {
         checker.visit_module_file();
         checker.violations

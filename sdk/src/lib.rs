@@ -75,50 +75,26 @@
 //! | Author of an adapter for another broker | [`spi`] |
 //! | Operator | [`admin`], [`migration`] |
 
-pub mod admin;
-mod client;
-pub mod config;
-pub mod consumer;
-mod default_engines;
-#[doc(hidden)]
-pub mod engine;
-pub mod kafka;
-mod message;
-pub mod migration;
-pub mod producer;
-pub mod registry;
-#[cfg(feature = "rocketmq")]
-pub mod rocketmq;
-#[doc(hidden)]
-pub mod routing;
-mod settings;
 pub mod spi;
-pub mod status;
-mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod trace;
-mod util;
+
+#[cfg(feature = "rocketmq")]
+pub use zms_sdk_client::rocketmq;
+pub use zms_sdk_client::{config, consumer, engine, kafka, producer, registry, routing, status};
+#[cfg(feature = "operator")]
+pub use zms_sdk_operator::{admin, migration};
 
 #[doc(inline)]
-pub use zms_core::metadata::name::{ClusterName, GroupName, NameError, TopicName};
-
+pub use zms_sdk_client::{
+    CloseError, ClusterName, ConnectError, Delivery, GroupName, Header, HeaderRef, Headers, HeadersIter,
+    Message, MessageRef, NameError, NotReady, Outcome, Producer, Receipt, ResolveError, RetryPolicy,
+    SendError, Sending, ShutdownError, SubscribeError, Subscriber, Subscription, TopicName, Zms, ZmsBuilder,
+};
 #[cfg(feature = "signal")]
 #[doc(inline)]
-pub use crate::client::{RunError, ShutdownSignal};
-#[doc(inline)]
-pub use crate::{
-    client::{CloseError, ConnectError, Zms, ZmsBuilder},
-    consumer::{
-        Delivery, NotReady, Outcome, RetryPolicy, ShutdownError, SubscribeError, Subscriber, Subscription,
-    },
-    message::{
-        Header, Message, MessageRef, Receipt,
-        headers::{HeaderRef, Headers, HeadersIter},
-    },
-    producer::{Producer, SendError, Sending},
-    routing::ResolveError,
-};
+pub use zms_sdk_client::{RunError, ShutdownSignal};
+
 /// Compiles the Rust examples of the manual.
 #[cfg(all(doctest, feature = "testing"))]
 #[cfg_attr(feature = "signal", doc = include_str!("../../README.md"))]

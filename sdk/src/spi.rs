@@ -16,6 +16,18 @@ pub use zms_core::{
 };
 
 // Documented in other modules, or mentioned only by hidden methods.
+#[doc(hidden)]
+pub use crate::{
+    Headers, Message,
+    engine::{
+        FailureKind,
+        inspect::{
+            BrokerGroup, BrokerMember, Committer, GroupOffset, Inspector, Listing, ReadAccess, Replicas,
+        },
+        placeholder_member::StandbyMember,
+        topic_admin::{Footprint, TopicAdmin, TopicSize},
+    },
+};
 #[doc(inline)]
 pub use crate::{
     engine::{
@@ -33,18 +45,6 @@ pub use crate::{
         AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
         SessionState, SharedRegistry,
     },
-};
-#[doc(hidden)]
-pub use crate::{
-    engine::{
-        FailureKind,
-        inspect::{
-            BrokerGroup, BrokerMember, Committer, GroupOffset, Inspector, Listing, ReadAccess, Replicas,
-        },
-        placeholder_member::StandbyMember,
-        topic_admin::{Footprint, TopicAdmin, TopicSize},
-    },
-    message::{Message, headers::Headers},
 };
 #[doc(hidden)]
 pub use zms_core::metadata::{

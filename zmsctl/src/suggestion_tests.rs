@@ -73,7 +73,7 @@ fn find_formatted_commands(directory: &Path, found: &mut Vec<String>) {
 #[test]
 fn no_message_formats_a_name_into_a_command() {
     let mut found = Vec::new();
-    for source in ["src", "../sdk/src", "../sdk/core/src"] {
+    for source in ["src", "../sdk/src", "../sdk/client/src", "../sdk/operator/src", "../sdk/core/src"] {
         find_formatted_commands(&Path::new(env!("CARGO_MANIFEST_DIR")).join(source), &mut found);
     }
     // These are a heading, a status, and a list of subcommands.

@@ -2,9 +2,9 @@
 //! and resolves no reference to a secret.
 #![no_main]
 
-#[path = "../../../sdk/src/config/file.rs"]
+#[path = "../../../sdk/client/src/config/file.rs"]
 mod file;
-#[path = "../../../sdk/src/config/user_file.rs"]
+#[path = "../../../sdk/client/src/config/user_file.rs"]
 mod user_file;
 
 use std::{fs, path::Path};

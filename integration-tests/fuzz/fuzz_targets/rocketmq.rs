@@ -2,7 +2,7 @@
 #![no_main]
 
 #[allow(dead_code, reason = "only the decoders are tested")]
-#[path = "../../../sdk/src/rocketmq/protocol/mod.rs"]
+#[path = "../../../sdk/client/src/rocketmq/protocol/mod.rs"]
 mod protocol;
 
 use bytes::Bytes;

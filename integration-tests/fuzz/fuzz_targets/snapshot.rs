@@ -1,7 +1,7 @@
 //! Loads the input as a registry snapshot, and saves a node into it.
 #![no_main]
 
-#[path = "../../../sdk/src/routing/snapshot/file.rs"]
+#[path = "../../../sdk/client/src/routing/snapshot/file.rs"]
 mod file;
 
 /// Stands in for the SDK's module, which `file` imports.

@@ -12,12 +12,12 @@ use zms_core::{
 };
 
 use super::{
-    cluster::{FAST_GROUP_PROPERTIES, MockCluster, MockClusterError},
+    FAST_GROUP_PROPERTIES, MockCluster, MockClusterError,
     migration::{self, SandboxEngine},
 };
 use crate::{
+    ConnectError, Zms, ZmsBuilder,
     admin::{Admin, AdminError, Format, GroupMeta, Safety},
-    client::{ConnectError, Zms, ZmsBuilder},
     consumer::DEAD_LETTER_PREFIX,
     migration::{MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState},
     registry::MemoryRegistry,

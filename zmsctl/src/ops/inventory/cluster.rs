@@ -103,7 +103,7 @@ impl Cluster {
 
     /// Returns the configs of a topic that sets none, as far as the brokers agree on them.
     pub(crate) async fn topic_defaults(&self) -> Result<BTreeMap<String, String>, Problem> {
-        Ok(BrokerSettings::topic_defaults(self.settings().await?))
+        Ok(zms_sdk::migration::topic_defaults(self.settings().await?))
     }
 
     async fn settings(&self) -> Result<&Vec<BrokerSettings>, Problem> {

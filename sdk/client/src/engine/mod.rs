@@ -1,0 +1,57 @@
+//! The interface between the SDK and a broker's client library.
+//!
+//! Routing, migrations, handler retries and the choice of offsets to commit are decided above this interface.
+//! An adapter translates calls, and also has the policy that only its client library needs. For Kafka, that
+//! includes the widening, the rewind after an oversized batch and the stall guard.
+//!
+//! A call marked *blocking* may wait for up to its timeout, and must not run on an async worker thread.
+
+mod admin;
+pub(crate) mod admin_spec;
+mod block;
+mod capabilities;
+pub(crate) mod client_id;
+mod consumer;
+pub(crate) mod controlled;
+mod copy;
+mod engines;
+mod failure;
+
+pub mod inspect;
+pub(crate) mod linger;
+pub mod migration;
+mod open;
+mod ownership;
+mod partitioner;
+pub mod placeholder_member;
+pub(crate) mod prefetch_budget;
+mod producer;
+mod records;
+pub(crate) mod staging;
+pub mod survey;
+pub(crate) mod ticket_block;
+pub mod topic_admin;
+pub(crate) mod trial;
+
+pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
+
+pub(crate) use self::block::{BlockRecords, OversizedBatch, PackedRecords, RecordBlock, StagedBlock};
+#[doc(hidden)]
+pub use self::ownership::{AssignmentFaults, OwnershipDeadline};
+pub(crate) use self::producer::Connections;
+#[cfg(all(test, feature = "testing"))]
+pub(crate) use self::records::OwnRecord;
+pub use self::records::{Record, Records, RecordsBuilder};
+pub use self::{
+    admin::{BrokerSettings, ClusterAdmin, GroupMember, NewTopic, TopicInfo},
+    capabilities::Capabilities,
+    consumer::{
+        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, FetchObstacle, LogRange, Start,
+        TopicMetadata,
+    },
+    engines::Engines,
+    failure::{EngineError, FailureKind},
+    open::{ConsumerSpec, Engine, Membership, OpenError, ProducerSpec},
+    partitioner::Partitioner,
+    producer::{Batch, COPIED, Completion, DeferredWork, Outcome, ProducerClient, Refused, Ticket},
+};

@@ -1,0 +1,143 @@
+//! Migrates topics between Kafka clusters while services keep producing and consuming.
+//!
+//! A migration is a record in the registry. Producers, consumers and a coordinator advance it by
+//! compare-and-set. [`Migrator`] runs the coordinator inside your process, so there is no server to deploy.
+//! If the process dies, another one can [resume](Migrator::resume) the migration, and several may run it at
+//! once.
+//!
+//! ```no_run
+//! use std::sync::Arc;
+//!
+//! use zms_sdk::{
+//!     ClusterName, TopicName,
+//!     migration::{MigrationOptions, Migrator, Mode},
+//!     registry::{ZooKeeper, ZooKeeperOptions},
+//! };
+//!
+//! # async fn operator() -> Result<(), Box<dyn std::error::Error>> {
+//! let registry = ZooKeeper::connect(ZooKeeperOptions::new("zk1:2181,zk2:2181")).await?;
+//! let migrator = Migrator::new(Arc::new(registry));
+//! let orders = TopicName::new("orders")?;
+//! let options = MigrationOptions::to(ClusterName::new("b")?).mode(Mode::Ordered);
+//!
+//! // A dry run writes nothing.
+//! let plan = migrator.plan(&orders, &options).await?;
+//! plan.refusals.iter().for_each(|refusal| println!("cannot start: {refusal}"));
+//! plan.warnings.iter().for_each(|warning| println!("warning: {warning}"));
+//!
+//! // The migration runs until it ends or the handle is dropped.
+//! let mut migration = migrator.start(&orders, options);
+//! while let Some(progress) = migration.changed().await {
+//!     println!("{} is in phase {}", progress.topic, progress.phase);
+//!     progress.waits_for.iter().for_each(|blocker| println!("  waiting: {blocker}"));
+//!     for group in &progress.groups {
+//!         println!("  group {} on {}, lag {:?}", group.name, group.cluster, group.behind);
+//!     }
+//! }
+//! println!("{}", migration.end().await?);
+//!
+//! // Resume the migrations that an earlier process left unfinished.
+//! for progress in migrator.running().await? {
+//!     migrator.resume(&progress.topic, Default::default()).end().await?;
+//! }
+//! # Ok(())
+//! # }
+//! ```
+//!
+//! | to | call |
+//! |---|---|
+//! | do a dry run | [`Migrator::preflight`], [`Migrator::plan`] |
+//! | start a migration | [`Migrator::start`] |
+//! | resume one, optionally with [`SafetyOverrides`] | [`Migrator::resume`] |
+//! | abort one before the cutover | [`Migrator::abort`] |
+//! | show progress | [`Migrator::status`], [`Migrator::running`] |
+//! | check again that the target accepts writes and the consumers have followed | [`Migrator::verify`] |
+//! | list finished migrations | [`Migrator::history`] |
+//! | add partitions and keep the order per key | [`Migrator::grow`], [`Migrator::preflight_grow`] |
+//! | fail topics over automatically | [`Migrator::prepare_standbys`], [`Controller::start`] |
+//! | remove a write fence | [`Migrator::reopen`] |
+//! | migrate all topics of a cluster | [`Migrator::drain_cluster`], [`Migrator::plan_drain`] |
+//!
+//! `docs/migration.md` explains the phases, and what to do when a migration stalls.
+
+mod action;
+mod clusters;
+mod copy;
+mod dead_letters;
+mod drain;
+mod driver;
+mod error;
+mod failover;
+#[doc(hidden)]
+pub mod failure_topics;
+mod group_timer;
+mod groups;
+mod grow;
+#[doc(hidden)]
+pub mod hand_over;
+mod handle;
+mod history;
+mod inventory;
+mod json;
+mod late_java;
+mod migrator;
+mod node_cache;
+mod open_source;
+mod options;
+mod ownership;
+mod pause_timer;
+mod placeholder_members;
+mod preflight;
+#[doc(hidden)]
+pub mod presence;
+mod progress;
+mod queries;
+mod reader;
+mod reopen;
+mod report;
+mod scheduler;
+mod shared;
+mod target;
+#[cfg(test)]
+mod tests;
+mod text;
+mod verify;
+mod wake;
+mod write_fence;
+
+pub use zms_core::migration::{
+    AclGrant, AclOperation, Blocker, Check, CheckStatus, CoordinatorConfig, FenceKind, MigrationPlan, Mode,
+    PastOutcome, Phase, Risk, SafetyOverrides, StoppedMigration, Warning,
+    failover::{ClusterState, FailoverPolicy},
+};
+// Released here, but no operator API mentions them.
+#[doc(hidden)]
+pub use zms_core::migration::{Acl, GroupState, TopicAccess};
+
+pub use self::{
+    drain::{DrainOptions, TopicPlan},
+    error::MigrationError,
+    failover::{
+        ClusterStatus, Controller, ControllerEvent, ControllerOptions, ControllerStatus, FailoverState,
+        TopicStatus,
+    },
+    grow::GrowOptions,
+    handle::MigrationHandle,
+    history::PastMigration,
+    inventory::Inventory,
+    migrator::Migrator,
+    options::MigrationOptions,
+    preflight::Preflight,
+    progress::{AckStatus, ClientProgress, ClientRole, CopyProgress, GroupProgress, MigrationProgress},
+    reopen::ReopenOutcome,
+    report::{GroupCutover, MigrationOutcome, MigrationReport},
+    scheduler::{ClusterDrain, DrainProgress, TopicDrain, TopicState},
+};
+
+// For `zmsctl`.
+#[doc(hidden)]
+pub use self::{
+    failover::FailureTopics,
+    preflight::PlannedGroup,
+    target::{CLUSTER_BOUND, classified_settings, topic_defaults},
+};
