@@ -75,6 +75,8 @@ impl Program {
 
              [patch.crates-io]
              zms-core.path = '{crates}/zms-core-{VERSION}'
+             zms-sdk-client.path = '{crates}/zms-sdk-client-{VERSION}'
+             zms-sdk-operator.path = '{crates}/zms-sdk-operator-{VERSION}'
              zms-sdk.path = '{crates}/zms-sdk-{VERSION}'",
             crates = CRATES.display()
         );
@@ -129,7 +131,7 @@ impl Program {
 
 fn unpack_crates() -> PathBuf {
     let directory = Host::get().service_directory();
-    for name in ["zms-core", "zms-sdk"] {
+    for name in ["zms-core", "zms-sdk-client", "zms-sdk-operator", "zms-sdk"] {
         // Without -m the files have a fixed old timestamp, and cargo may reuse a stale build.
         let archive = dist().join(format!("{name}-{VERSION}.crate"));
         run(Command::new("tar").arg("-xmzf").arg(archive).current_dir(&directory)).expect(0);

@@ -12,7 +12,7 @@ use zms_integration_tests::{
 
 use crate::service::run;
 
-const CRATES: [&str; 3] = ["zms-core", "zms-sdk", "zmsctl"];
+const CRATES: [&str; 5] = ["zms-core", "zms-sdk-client", "zms-sdk-operator", "zms-sdk", "zmsctl"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// The `order_service` and `zmsctl` programs, built from one source of the SDK.
@@ -51,9 +51,9 @@ impl Installation {
         installation.build_service(&add_packages_script());
 
         // These patches are for zmsctl. The service must build with only what the manual says.
-        let patches = format!(
-            "[patch.crates-io]\nzms-core.path = 'zms-core-{VERSION}'\nzms-sdk.path = 'zms-sdk-{VERSION}'\n"
-        );
+        let libraries = CRATES.iter().filter(|name| **name != "zmsctl");
+        let paths: Vec<_> = libraries.map(|name| format!("{name}.path = '{name}-{VERSION}'")).collect();
+        let patches = format!("[patch.crates-io]\n{}\n", paths.join("\n"));
         fs::create_dir(root.join(".cargo")).unwrap();
         fs::write(root.join(".cargo/config.toml"), patches).unwrap();
         installation.install(&["--path", &format!("zmsctl-{VERSION}")]);

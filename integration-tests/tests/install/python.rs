@@ -58,7 +58,8 @@ impl Environment {
     fn installs(&self, source: &str) {
         // Cargo would reuse the libraries that it has built from other sources.
         let mut cargo = cargo(&project());
-        let crates = ["zms-core", "zms-sdk", "zms-bindings", "zms-python"];
+        let crates =
+            ["zms-core", "zms-sdk-client", "zms-sdk-operator", "zms-sdk", "zms-bindings", "zms-python"];
         run(cargo.arg("clean").args(crates.iter().flat_map(|name| ["--package", name])));
 
         let mut pip = self.program("pip");

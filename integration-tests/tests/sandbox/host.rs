@@ -50,6 +50,14 @@ fn no_dependency_feature_changes_a_shared_crate() {
 }
 
 #[test]
+fn only_the_features_operator_and_testing_compile_the_operator() {
+    let has_operator =
+        |features: &str| linked_crates(&format!("--features={features}")).contains_key("zms-sdk-operator");
+    assert!(!has_operator("gssapi,oidc,opentelemetry,rocketmq,signal,tower,zookeeper-sasl,zookeeper-tls"));
+    assert!(has_operator("operator") && has_operator("testing"));
+}
+
+#[test]
 fn the_application_parses_its_own_tagged_json() {
     #[derive(Debug, PartialEq, serde::Deserialize)]
     #[serde(tag = "type")]
