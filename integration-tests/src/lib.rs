@@ -5,6 +5,7 @@
 //! - [`deployment`] registers clusters, topics and groups, and runs producers and members inside the test's process.
 //!   [`multiprocess`] runs them as child processes that can be killed, and [`java`] runs Java clients.
 //! - [`child`] starts any other program, [`kafka`] has plain Kafka clients, and [`wait`] waits for conditions.
+//! - [`engine`] sends through the producer client of an engine.
 //! - [`guarantees`] checks for loss, duplicates and reordering, and [`recorder`] records and holds handler calls.
 //! - [`sandbox`], [`captured_log`], [`stall_detector`] and [`isolation`] serve the tests without servers.
 //! - [`migration`] has the scenarios that the tests share with `./dev bench` and `./dev chaos`, and the fault
@@ -20,6 +21,7 @@ pub mod child;
 pub mod cli;
 pub mod deployment;
 pub mod documents;
+pub mod engine;
 pub mod guarantees;
 pub mod isolation;
 pub mod java;

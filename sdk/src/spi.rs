@@ -31,11 +31,11 @@ pub use crate::{
 #[doc(inline)]
 pub use crate::{
     engine::{
-        AssignmentListener, Batch, BrokerSettings, COPIED, Capabilities, ClusterAdmin, CommittedOffset,
-        Completion, ConsumerClient, ConsumerControl, ConsumerSpec, DeferredWork, Engine, EngineError,
-        Engines, GroupDescription, GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome,
-        Partitioner, ProducerClient, ProducerSpec, Record, Records, RecordsBuilder, Refused, Start, Ticket,
-        TopicId, TopicInfo, TopicMetadata,
+        AssignmentListener, BlockRecords, BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset,
+        ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError, Engines, GroupDescription,
+        GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome, OversizedBatch, Partitioner,
+        ProducerClient, ProducerSpec, Record, RecordBlock, Records, RecordsBuilder, Start, TopicId,
+        TopicInfo, TopicMetadata,
         migration::{
             BrokerVersion, CopyError, CopyOffsets, HistoryCopier, MigrationClient, MigrationEngine,
             TopicConfig,

@@ -8,7 +8,6 @@ use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering::SeqCst},
-        mpsc::{SyncSender, sync_channel},
     },
     thread,
     time::{Duration, Instant, SystemTime},
@@ -19,6 +18,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use zms_core::migration::failover::Writes;
 use zms_integration_tests::{
+    engine::produce,
     proxy::{Proxy, RocketMqFrame},
     services::{RocketMqCluster, RocketMqVersion},
     wait::{TIMEOUT, await_some, await_that, retry},
@@ -26,9 +26,9 @@ use zms_integration_tests::{
 use zms_sdk::{
     rocketmq::RocketMqEngine,
     spi::{
-        AssignmentListener, ChangeId, ClusterSpec, CommittedOffset, Completion, ConsumerClient,
-        ConsumerControl, ConsumerSpec, Engine, Membership, Message, MigrationClient, MigrationEngine,
-        NewTopic, Outcome, ProducerClient, ProducerSpec, SecretsMark, Start, Ticket,
+        AssignmentListener, ChangeId, ClusterSpec, CommittedOffset, ConsumerClient, ConsumerControl,
+        ConsumerSpec, Engine, Membership, Message, MigrationClient, MigrationEngine, NewTopic, Outcome,
+        ProducerClient, ProducerSpec, SecretsMark, Start,
     },
 };
 
@@ -282,13 +282,10 @@ impl Clients {
         let spec = ProducerSpec { cluster, client_id: self.spec.client_id.clone(), properties: Vec::new() };
         let producer =
             self.producer.get_or_insert_with(|| RocketMqEngine::new().open_producer(&spec).unwrap());
-        let (sender, ended) = sync_channel(messages.len());
-        for message in messages {
-            let ticket = Ticket::new(Box::new(Report(sender.clone())));
-            producer.produce(&self.spec.topic, message.clone(), ticket).unwrap();
-        }
+        let send = |message: &Message| produce(&**producer, &self.spec.topic, message.clone()).unwrap();
+        let sends: Vec<_> = messages.iter().map(send).collect();
         let outcomes: Vec<_> =
-            messages.iter().map(|_| ended.recv_timeout(TIMEOUT).expect("a send ends")).collect();
+            sends.iter().map(|send| send.recv_timeout(TIMEOUT).expect("a send ends")).collect();
         ensure!(outcomes.iter().all(|it| matches!(it, Outcome::Delivered { .. })), "{outcomes:?}");
         Ok(())
     }
@@ -337,14 +334,6 @@ impl Clients {
         if let Some(consumer) = self.consumer.take() {
             consumer.close();
         }
-    }
-}
-
-struct Report(SyncSender<Outcome>);
-
-impl Completion for Report {
-    fn complete(self: Box<Self>, outcome: Outcome) {
-        let _ = self.0.send(outcome);
     }
 }
 

@@ -1,13 +1,6 @@
 //! A mock cluster with one topic, for subscribers that are created with their route.
 
-use std::{
-    collections::BTreeMap,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering::SeqCst},
-    },
-    time::Duration,
-};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use tokio::sync::watch;
@@ -18,11 +11,14 @@ use zms_core::{
     },
     routing::route::{GroupRoute, Source},
 };
-use zms_integration_tests::wait::{TIMEOUT, await_that, eventually};
+use zms_integration_tests::{
+    engine::produce,
+    wait::{TIMEOUT, await_some, eventually},
+};
 use zms_sdk::{
     Message, Subscriber,
     kafka::KafkaEngine,
-    spi::{ClusterAdmin, Completion, Engine, Outcome, ProducerClient, ProducerSpec, Ticket},
+    spi::{ClusterAdmin, Engine, Outcome, ProducerClient, ProducerSpec},
     testing::{FAST_GROUP_PROPERTIES, MockCluster},
 };
 
@@ -70,19 +66,16 @@ impl Kafka {
 
     /// Sends the messages and waits for their acknowledgements.
     pub(crate) fn send(&self, messages: impl IntoIterator<Item = Message>) {
-        let delivered = Arc::new(AtomicUsize::new(0));
-        let mut sent = 0;
-        for message in messages {
-            let mut next = Some((message, Ticket::new(Box::new(Report(Arc::clone(&delivered))))));
-            await_that("the producer accepts a message", || {
-                let (message, ticket) = next.take().unwrap();
-                next =
-                    self.producer.produce(&topic(), message, ticket).err().map(|it| (it.message, it.ticket));
-                next.is_none()
-            });
-            sent += 1;
+        let send = |message: Message| {
+            await_some("the producer accepts a message", || {
+                produce(&*self.producer, &topic(), message.clone()).ok()
+            })
+        };
+        let sends: Vec<_> = messages.into_iter().map(send).collect();
+        for send in sends {
+            let outcome = send.recv_timeout(TIMEOUT).expect("a send ends");
+            assert!(matches!(outcome, Outcome::Delivered { .. }), "{outcome:?}");
         }
-        await_that("all messages are delivered", || delivered.load(SeqCst) >= sent);
     }
 
     /// Sends `count` messages to a partition.
@@ -98,16 +91,6 @@ impl Kafka {
 
     pub(crate) fn subscriber(&self) -> Subscriber {
         subscriber(&watch::Sender::new(route(&self.spec)))
-    }
-}
-
-struct Report(Arc<AtomicUsize>);
-
-impl Completion for Report {
-    fn complete(self: Box<Self>, outcome: Outcome) {
-        if matches!(outcome, Outcome::Delivered { .. }) {
-            self.0.fetch_add(1, SeqCst);
-        }
     }
 }
 

@@ -1,21 +1,18 @@
 //! The Kafka engine's clients of one trial, which are opened on first use.
 
 use std::{
-    sync::{
-        Arc,
-        mpsc::{SyncSender, sync_channel},
-    },
+    sync::Arc,
     time::{Duration, Instant},
 };
 
 use anyhow::{Context, Result, bail, ensure};
-use zms_integration_tests::proxy::RewritingProxy;
+use zms_integration_tests::{engine::produce, proxy::RewritingProxy};
 use zms_sdk::{
     kafka::KafkaEngine,
     spi::{
-        AssignmentListener, ChangeId, ClusterSpec, CommittedOffset, Completion, ConsumerClient,
-        ConsumerControl, ConsumerSpec, Engine, FailureKind, GroupName, Membership, Message, MigrationClient,
-        MigrationEngine, Outcome, ProducerClient, ProducerSpec, SecretsMark, Start, Ticket, TopicName,
+        AssignmentListener, ChangeId, ClusterSpec, CommittedOffset, ConsumerClient, ConsumerControl,
+        ConsumerSpec, Engine, FailureKind, GroupName, Membership, Message, MigrationClient, MigrationEngine,
+        Outcome, ProducerClient, ProducerSpec, SecretsMark, Start, TopicName,
     },
 };
 
@@ -98,12 +95,7 @@ impl<'a> Clients<'a> {
 
     /// Waits for the result without a timeout, because every send must end.
     pub(super) fn send(&mut self, name: &str) -> Result<()> {
-        let (sender, outcome) = sync_channel(1);
-        let ticket = Ticket::new(Box::new(Report(sender)));
-        self.producer()
-            .produce(&topic(name), Message::new("x").partition(0), ticket)
-            .map_err(|it| it.error)?;
-        let outcome = outcome.recv()?;
+        let outcome = produce(self.producer(), &topic(name), Message::new("x").partition(0))?.recv()?;
         ensure!(matches!(outcome, Outcome::Delivered { .. }), "{outcome:?}");
         Ok(())
     }
@@ -152,14 +144,6 @@ pub(super) fn topic(name: &str) -> TopicName {
 
 fn owned(properties: Properties) -> impl Iterator<Item = (String, String)> {
     properties.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
-}
-
-struct Report(SyncSender<Outcome>);
-
-impl Completion for Report {
-    fn complete(self: Box<Self>, outcome: Outcome) {
-        let _ = self.0.send(outcome);
-    }
 }
 
 struct FromEarliest;

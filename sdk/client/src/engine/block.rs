@@ -2,7 +2,7 @@
 
 use std::{any::Any, sync::Arc};
 
-use super::producer::{Completion, Outcome, Ticket};
+use super::producer::Outcome;
 use crate::message::{HeaderList, MAX_HEADERS, Message, MessageRef};
 
 /// Records of one topic, and the receiver of their outcomes.
@@ -18,9 +18,7 @@ pub trait RecordBlock: Any + Send + Sync {
     fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]);
 
     /// Reports a record that is certainly not stored, and that a client with smaller batches may deliver.
-    fn complete_oversized(self: Arc<Self>, report: (usize, Outcome), _batch: OversizedBatch) {
-        self.complete(&[report]);
-    }
+    fn complete_oversized(self: Arc<Self>, report: (usize, Outcome), batch: OversizedBatch);
 }
 
 /// A batch of several records that a broker has rejected for its size.
@@ -173,32 +171,6 @@ impl PackedRecords {
             partition: Some(entry.partition).filter(|it| *it != ABSENT),
             delay: crate::message::Delay::default(),
         }
-    }
-}
-
-/// The completion of one record of a block, for clients that take a [`Ticket`] with each message.
-pub(super) struct RecordInBlock {
-    pub(super) block: Arc<dyn RecordBlock>,
-    pub(super) index: usize,
-}
-
-impl RecordInBlock {
-    pub(super) fn of(completion: &dyn Completion) -> Option<&Self> {
-        (completion as &dyn Any).downcast_ref()
-    }
-
-    /// Recovers the record without completing it. Returns a ticket of any other kind.
-    pub(super) fn from_ticket(ticket: Ticket) -> Result<Self, Ticket> {
-        let Some(Self { block, index }) = ticket.completion().and_then(Self::of) else { return Err(ticket) };
-        let record = Self { block: block.clone(), index: *index };
-        drop(ticket.into_completion());
-        Ok(record)
-    }
-}
-
-impl Completion for RecordInBlock {
-    fn complete(self: Box<Self>, outcome: Outcome) {
-        self.block.complete(&[(self.index, outcome)]);
     }
 }
 

@@ -29,13 +29,11 @@ mod producer;
 mod records;
 pub(crate) mod staging;
 pub mod survey;
-pub(crate) mod ticket_block;
 pub mod topic_admin;
 pub(crate) mod trial;
 
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
 
-pub(crate) use self::block::{BlockRecords, OversizedBatch, PackedRecords, RecordBlock, StagedBlock};
 #[doc(hidden)]
 pub use self::ownership::{AssignmentFaults, OwnershipDeadline};
 pub(crate) use self::producer::Connections;
@@ -44,6 +42,7 @@ pub(crate) use self::records::OwnRecord;
 pub use self::records::{Record, Records, RecordsBuilder};
 pub use self::{
     admin::{BrokerSettings, ClusterAdmin, GroupMember, NewTopic, TopicInfo},
+    block::{BlockRecords, OversizedBatch, PackedRecords, RecordBlock, StagedBlock},
     capabilities::Capabilities,
     consumer::{
         AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, FetchObstacle, LogRange, Start,
@@ -53,5 +52,5 @@ pub use self::{
     failure::{EngineError, FailureKind},
     open::{ConsumerSpec, Engine, Membership, OpenError, ProducerSpec},
     partitioner::Partitioner,
-    producer::{Batch, COPIED, Completion, DeferredWork, Outcome, ProducerClient, Refused, Ticket},
+    producer::{Outcome, ProducerClient},
 };

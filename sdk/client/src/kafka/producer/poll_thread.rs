@@ -51,7 +51,7 @@ enum CloseState {
     Closing {
         deadline: Instant,
     },
-    /// Every ticket is completed.
+    /// Every record has been reported.
     Closed,
 }
 

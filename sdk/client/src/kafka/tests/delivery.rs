@@ -5,13 +5,8 @@ use std::{
     thread,
 };
 
-use parking_lot::Mutex;
-
 use super::*;
-use crate::{
-    engine::{BlockRecords, PackedRecords, RecordBlock},
-    kafka::error::failure,
-};
+use crate::engine::{BlockRecords, PackedRecords};
 
 fn not_sent(outcome: &Outcome, kind: FailureKind) -> bool {
     matches!(outcome, Outcome::NotSent(error) | Outcome::Returned(error, _) if error.kind == kind)
@@ -106,12 +101,10 @@ fn only_the_oversized_message_is_refused() {
     let (_cluster, producer) = with_producer(1, &[("message.max.bytes", "2000")]);
     let outcomes = Outcomes::of(&*producer, 3);
     let large = Message::new(vec![7_u8; 3000]).key("k").header("h", "v");
-    let refused = producer.produce(&topic("orders"), large.clone(), outcomes.ticket(99)).unwrap_err();
-    assert_eq!(refused.error.kind, FailureKind::TooLarge);
-    assert_eq!(refused.message, large);
-    refused.ticket.complete(Outcome::NotSent(refused.error));
-    let ended = outcomes.all(4);
-    assert!(ended.range(..3).all(|(_, it)| matches!(it, Outcome::Delivered { .. })), "{ended:?}");
+    let refused = produce(&*producer, "orders", large, outcomes.report(99)).unwrap_err();
+    assert_eq!(refused.kind, FailureKind::TooLarge);
+    let ended = outcomes.all(3);
+    assert!(ended.values().all(|it| matches!(it, Outcome::Delivered { .. })), "{ended:?}");
     producer.close(TIMEOUT);
 }
 
@@ -134,29 +127,28 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
     let producer = producer(&cluster, &limit);
     cluster.all_brokers_down().unwrap();
     let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("first").partition(0), outcomes.ticket(0)).unwrap();
+    produce(&*producer, "orders", Message::new("first").partition(0), outcomes.report(0)).unwrap();
     let message = Message::tombstone("key")
         .header("b", "1")
         .null_header("a")
         .header("b", "")
         .timestamp_ms(1_600_000_000_000)
         .partition(1);
-    let mut refused = producer.produce(&topic("orders"), message.clone(), outcomes.ticket(1)).unwrap_err();
+    let report = outcomes.report(1);
+    let block = TestBlock::shared(BlockRecords::One(message.clone()), move |_, outcome| report(outcome));
+    let refusal = || producer.produce_block(&topic("orders"), &block).pop().map(|(_, error)| error.kind);
     // Repeated so that a leak or a double free of the headers would show.
     for _ in 0..10_000 {
-        refused = producer.produce(&topic("orders"), refused.message, refused.ticket).unwrap_err();
-        assert_eq!(refused.error.kind, FailureKind::QueueFull);
+        assert_eq!(refusal(), Some(FailureKind::QueueFull));
     }
-    assert_eq!(refused.message, message);
     assert_eq!(producer.outstanding(), 1);
     cluster.all_brokers_up().unwrap();
     assert!(matches!(outcomes.next(), Outcome::Delivered { .. }));
     // The queue has space only after the first record's whole report has been served.
     let deadline = Instant::now() + TIMEOUT;
-    while let Err(again) = producer.produce(&topic("orders"), refused.message, refused.ticket) {
-        assert_eq!(again.error.kind, FailureKind::QueueFull);
+    while let Some(kind) = refusal() {
+        assert_eq!(kind, FailureKind::QueueFull);
         assert!(Instant::now() < deadline, "the queue stays full");
-        refused = again;
         thread::yield_now();
     }
     assert!(matches!(outcomes.next(), Outcome::Delivered { partition: 1, .. }));
@@ -172,7 +164,7 @@ fn a_refused_record_is_the_same_when_it_is_sent_again() {
 }
 
 #[test]
-fn produce_all_keeps_order_and_reports_each_record() {
+fn refused_records_do_not_disturb_the_order_of_the_others() {
     let (cluster, producer) = with_producer(2, &[("message.max.bytes", "2000")]);
     let outcomes = Outcomes::new();
     let message = |number: usize| {
@@ -188,9 +180,10 @@ fn produce_all_keeps_order_and_reports_each_record() {
     };
     // With metadata, the missing partition is refused at once.
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
-    let records = (0..1000).map(|number| (message(number), outcomes.ticket(number))).collect();
-    for refused in producer.produce_all(&topic("orders"), records) {
-        refused.ticket.complete(Outcome::NotSent(refused.error));
+    for number in 0..1000 {
+        if let Err(error) = produce(&*producer, "orders", message(number), outcomes.report(number)) {
+            outcomes.report(number)(Outcome::NotSent(error));
+        }
     }
     for (number, outcome) in outcomes.all(1000) {
         let as_expected = match number {
@@ -204,16 +197,12 @@ fn produce_all_keeps_order_and_reports_each_record() {
         assert!(as_expected, "record {number}: {outcome:?}");
     }
     producer.close(TIMEOUT);
-    let late: Vec<_> = (0..3).map(|number| (message(number), outcomes.ticket(number))).collect();
-    let refused = producer.produce_all(&topic("orders"), late);
-    assert!(refused.iter().all(|refused| refused.error.kind == FailureKind::Purged));
-    assert_eq!(
-        refused.iter().map(|refused| refused.message.clone()).collect::<Vec<_>>(),
-        (0..3).map(message).collect::<Vec<_>>()
-    );
-    for refused in refused {
-        refused.ticket.complete(Outcome::NotSent(refused.error));
-    }
+    let mut late = PackedRecords::default();
+    (0..3).for_each(|number| late.push(&(&message(number)).into()));
+    let late = TestBlock::shared(BlockRecords::Packed(late), |_, _| {});
+    let refused = producer.produce_block(&topic("orders"), &late);
+    let refused: Vec<_> = refused.into_iter().map(|(index, error)| (index, error.kind)).collect();
+    assert_eq!(refused, [0, 1, 2].map(|index| (index, FailureKind::Purged)));
 
     let member = Member::receiving(&cluster, 996);
     for partition in 0..2 {
@@ -229,8 +218,8 @@ fn a_partition_that_does_not_exist_fails_the_record_alone() {
     let (_cluster, producer) = with_producer(1, &[]);
     let outcomes = Outcomes::new();
     let away = Message::new("x").partition(9);
-    if let Err(refused) = producer.produce(&topic("orders"), away, outcomes.ticket(0)) {
-        refused.ticket.complete(Outcome::NotSent(refused.error));
+    if let Err(error) = produce(&*producer, "orders", away, outcomes.report(0)) {
+        outcomes.report(0)(Outcome::NotSent(error));
     }
     let outcome = outcomes.next();
     assert!(not_sent(&outcome, FailureKind::UnknownTopic), "{outcome:?}");
@@ -242,7 +231,7 @@ fn a_partition_that_does_not_exist_fails_the_record_alone() {
 fn sending_to_an_unknown_topic_creates_none() {
     let (cluster, producer) = with_producer(1, &[("topic.metadata.propagation.max.ms", "500")]);
     let outcomes = Outcomes::new();
-    producer.produce(&topic("ordesr"), Message::new("x"), outcomes.ticket(0)).unwrap();
+    produce(&*producer, "ordesr", Message::new("x"), outcomes.report(0)).unwrap();
     let outcome = outcomes.next();
     assert!(not_sent(&outcome, FailureKind::UnknownTopic), "{outcome:?}");
     assert_eq!(admin(&cluster).topic(&topic("ordesr"), TIMEOUT).unwrap(), None);
@@ -262,15 +251,15 @@ fn a_closing_producer_refuses_records_and_every_close_waits() {
                     for number in 0.. {
                         // Read before the produce call: no record may be accepted after `close` has returned.
                         let late = closed.load(Ordering::SeqCst);
-                        match producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)) {
+                        match produce(&*producer, "orders", Message::new("x"), outcomes.report(number)) {
                             Ok(()) => assert!(!late, "taken after close"),
-                            Err(refused) if refused.error.kind == FailureKind::QueueFull => {
-                                refused.ticket.complete(Outcome::NotSent(refused.error));
+                            Err(refused) if refused.kind == FailureKind::QueueFull => {
+                                outcomes.report(number)(Outcome::NotSent(refused));
                                 thread::yield_now();
                             }
                             Err(refused) => {
-                                assert_eq!(refused.error.kind, FailureKind::Purged);
-                                refused.ticket.complete(Outcome::NotSent(refused.error));
+                                assert_eq!(refused.kind, FailureKind::Purged);
+                                outcomes.report(number)(Outcome::NotSent(refused));
                                 return (number + 1, outcomes);
                             }
                         }
@@ -322,27 +311,18 @@ fn a_producer_dropped_without_a_close_still_reports_on_everything() {
 
 #[test]
 fn a_completion_that_panics_or_closes_harms_no_other_record() {
-    struct Panics;
-    impl Completion for Panics {
-        fn complete(self: Box<Self>, _: Outcome) {
-            panic!("a completion of the test panics");
-        }
-    }
-    struct Closes(Arc<dyn ProducerClient>);
-    impl Completion for Closes {
-        fn complete(self: Box<Self>, _: Outcome) {
-            self.0.close(TIMEOUT);
-        }
-    }
     let (_cluster, producer) = with_producer(1, &[]);
     let outcomes = Outcomes::new();
-    let closes = Ticket::new(Box::new(Closes(Arc::clone(&producer))));
-    producer.produce(&topic("orders"), Message::new("x"), Ticket::new(Box::new(Panics))).unwrap();
-    producer.produce(&topic("orders"), Message::new("x"), closes).unwrap();
+    let closing = Arc::clone(&producer);
+    let closes = move |_| {
+        closing.close(TIMEOUT);
+    };
+    produce(&*producer, "orders", Message::new("x"), |_| panic!("a completion of the test panics")).unwrap();
+    produce(&*producer, "orders", Message::new("x"), closes).unwrap();
     // The second record's completion may already have closed the producer.
-    let third = producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0));
-    if let Err(refused) = third {
-        refused.ticket.complete(Outcome::NotSent(refused.error));
+    let third = produce(&*producer, "orders", Message::new("x"), outcomes.report(0));
+    if let Err(error) = third {
+        outcomes.report(0)(Outcome::NotSent(error));
     }
     outcomes.next();
     producer.close(TIMEOUT);
@@ -358,36 +338,22 @@ fn success_without_an_offset_is_success() {
 }
 
 #[test]
-fn recalled_records_are_in_order_and_get_no_delivery_report() {
+fn recalled_blocks_are_in_order_and_the_others_are_delivered() {
     let (_cluster, producer) = with_producer(4, &[("linger.ms", "60000")]);
     let outcomes = Outcomes::new();
     for number in 0..100 {
         let message = Message::new(number.to_string()).key(number.to_string()).header("n", "v");
-        producer.produce(&topic("orders"), message, outcomes.ticket(number)).unwrap();
+        produce(&*producer, "orders", message, outcomes.report(number)).unwrap();
     }
-    let odd = |completion: &dyn Completion| {
-        let any: &dyn std::any::Any = completion;
-        any.downcast_ref::<Reported>().expect("made here").number % 2 == 1
-    };
-    let recalled = producer.recall(&odd);
-    let numbers: Vec<_> = recalled.iter().map(|(message, _)| message.payload().unwrap().clone()).collect();
-    let expected: Vec<_> = (0..100).filter(|n| n % 2 == 1).map(|n| n.to_string()).collect();
-    assert_eq!(numbers, expected);
-    assert!(producer.recall(&odd).is_empty(), "each once");
-    for (message, ticket) in recalled {
-        assert_eq!((message.key_bytes(), message.headers().len()), (message.payload(), 1), "whole");
-        ticket.complete(Outcome::NotSent(failure(FailureKind::Other, "taken back")));
-    }
+    let number =
+        |message: &Message| -> usize { str::from_utf8(message.payload().unwrap()).unwrap().parse().unwrap() };
+    let is_odd = |message: &Message| number(message) % 2 == 1;
+    let recalled = TestBlock::recall(&*producer, is_odd);
+    assert_eq!(recalled.iter().map(number).collect::<Vec<_>>(), (1..100).step_by(2).collect::<Vec<_>>());
     assert_eq!(producer.close(TIMEOUT), 0, "the rest was sent, and what was taken back too");
     let ended = outcomes.taken();
-    assert_eq!(ended.len(), 100, "each has one outcome");
-    for (number, outcome) in ended {
-        let is_expected = match number % 2 {
-            0 => matches!(outcome, Outcome::Delivered { .. }),
-            _ => not_sent(&outcome, FailureKind::Other),
-        };
-        assert!(is_expected, "{number}: {outcome:?}");
-    }
+    assert!(ended.keys().copied().eq((0..100).step_by(2)), "{ended:?}");
+    assert!(ended.values().all(|it| matches!(it, Outcome::Delivered { .. })), "{ended:?}");
 }
 
 #[test]
@@ -397,42 +363,18 @@ fn a_recall_that_races_with_reports_completes_each_record_once() {
     let recalled: usize = thread::scope(|scope| {
         let sending = scope.spawn(|| {
             for number in 0..5_000 {
-                producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
+                produce(&*producer, "orders", Message::new("x"), outcomes.report(number)).unwrap();
             }
         });
         let mut recalled = 0;
         while !sending.is_finished() {
-            for (_, ticket) in producer.recall(&|_| true) {
-                ticket.complete(Outcome::NotSent(failure(FailureKind::Other, "taken back")));
-                recalled += 1;
-            }
+            recalled += TestBlock::recall(&*producer, |_| true).len();
         }
         recalled
     });
     producer.close(TIMEOUT);
     let ended = outcomes.taken();
-    assert_eq!(ended.len(), 5_000);
-    let taken_back = ended.values().filter(|outcome| not_sent(outcome, FailureKind::Other)).count();
-    assert_eq!(taken_back, recalled);
-}
-
-/// Passes each record's outcome to its ticket.
-struct PackedBlock(BlockRecords, Mutex<Vec<Option<Ticket>>>);
-
-impl RecordBlock for PackedBlock {
-    fn records(&self) -> &BlockRecords {
-        &self.0
-    }
-
-    fn is_recalled(&self) -> bool {
-        false
-    }
-
-    fn complete(self: Arc<Self>, outcomes: &[(usize, Outcome)]) {
-        for (index, outcome) in outcomes {
-            self.1.lock()[*index].take().expect("each record is reported once").complete(outcome.clone());
-        }
-    }
+    assert_eq!(ended.len() + recalled, 5_000);
 }
 
 #[test]
@@ -449,9 +391,9 @@ fn blocks_keep_their_order_and_contents_and_are_freed_with_their_last_report() {
     for numbers in (0..10).map(|block| block * 200..(block + 1) * 200) {
         let mut records = PackedRecords::default();
         numbers.clone().for_each(|number| records.push(&(&message(number)).into()));
-        let tickets = numbers.map(|number| Some(outcomes.ticket(number))).collect();
-        let block: Arc<dyn RecordBlock> =
-            Arc::new(PackedBlock(BlockRecords::Packed(records), Mutex::new(tickets)));
+        let reports: Vec<_> = numbers.map(|number| outcomes.report(number)).collect();
+        let block =
+            TestBlock::shared(BlockRecords::Packed(records), move |index, outcome| reports[index](outcome));
         for (index, error) in producer.produce_block(&topic("orders"), &block) {
             block.clone().complete(&[(index, Outcome::NotSent(error))]);
         }

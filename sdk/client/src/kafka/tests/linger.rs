@@ -15,7 +15,7 @@ fn a_caller_that_awaits_each_send_does_not_wait_for_the_linger() {
     let (_cluster, producer) = adaptive(1);
     let outcomes = Outcomes::new();
     for offset in 0..2_000 {
-        producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(0)).unwrap();
+        produce(&*producer, "orders", Message::new("x"), outcomes.report(0)).unwrap();
         let outcome = outcomes.next();
         assert!(
             matches!(outcome, Outcome::Delivered { offset: Some(it), .. } if it == offset),

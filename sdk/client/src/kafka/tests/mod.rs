@@ -1,6 +1,7 @@
 //! The adapter against the in-process mock cluster.
 
 mod admin_requests;
+mod block;
 mod commits;
 mod coordinator_lookup;
 mod delivery;
@@ -35,12 +36,13 @@ use zms_core::metadata::{
     name::{ClusterName, GroupName, TopicName},
 };
 
+use self::block::{TestBlock, produce};
 use super::KafkaEngine;
 use crate::{
     engine::{
-        AssignmentListener, ClusterAdmin, CommittedOffset, Completion, ConsumerClient, ConsumerControl,
-        ConsumerSpec, Engine, EngineError, FailureKind, Membership, OpenError, Outcome, OwnRecord,
-        ProducerClient, ProducerSpec, Records, Start, Ticket,
+        AssignmentListener, ClusterAdmin, CommittedOffset, ConsumerClient, ConsumerControl, ConsumerSpec,
+        Engine, EngineError, FailureKind, Membership, OpenError, Outcome, OwnRecord, ProducerClient,
+        ProducerSpec, Records, Start,
     },
     message::Message,
     testing::{Api, BrokerError, FAST_GROUP_PROPERTIES, MockCluster},
@@ -140,34 +142,27 @@ struct Outcomes {
     receiver: Receiver<(usize, Outcome)>,
 }
 
-struct Reported {
-    number: usize,
-    sender: Sender<(usize, Outcome)>,
-}
-
-impl Completion for Reported {
-    fn complete(self: Box<Self>, outcome: Outcome) {
-        self.sender
-            .try_send((self.number, outcome))
-            .expect("the test collects fewer outcomes than it has room for");
-    }
-}
-
 impl Outcomes {
     fn new() -> Self {
         let (sender, receiver) = bounded(100_000);
         Self { sender, receiver }
     }
 
-    fn ticket(&self, number: usize) -> Ticket {
-        Ticket::new(Box::new(Reported { number, sender: self.sender.clone() }))
+    /// Returns the callback for the record with this number.
+    fn report(&self, number: usize) -> impl Fn(Outcome) + Send + Sync + use<> {
+        let sender = self.sender.clone();
+        move |outcome| {
+            sender
+                .try_send((number, outcome))
+                .expect("the test collects fewer outcomes than it has room for");
+        }
     }
 
     /// Produces `count` records to `orders`, numbered from 0.
     fn of(producer: &dyn ProducerClient, count: usize) -> Self {
         let outcomes = Self::new();
         for number in 0..count {
-            producer.produce(&topic("orders"), Message::new("x"), outcomes.ticket(number)).unwrap();
+            produce(producer, "orders", Message::new("x"), outcomes.report(number)).unwrap();
         }
         outcomes
     }
@@ -204,7 +199,7 @@ fn send_all(producer: &dyn ProducerClient, messages: Vec<Message>) {
     let outcomes = Outcomes::new();
     let count = messages.len();
     for (number, message) in messages.into_iter().enumerate() {
-        producer.produce(&topic("orders"), message, outcomes.ticket(number)).unwrap();
+        produce(producer, "orders", message, outcomes.report(number)).unwrap();
     }
     outcomes.assert_delivered(count);
 }

@@ -25,7 +25,7 @@ fn records_accepted_during_an_outage_are_delivered_after_it() {
     cluster.all_brokers_down().unwrap();
     let outcomes = Outcomes::new();
     for (number, message) in numbered(0, 0..10).into_iter().enumerate() {
-        producer.produce(&topic("orders"), message, outcomes.ticket(number)).unwrap();
+        produce(&*producer, "orders", message, outcomes.report(number)).unwrap();
     }
     cluster.all_brokers_up().unwrap();
     outcomes.assert_delivered(10);

@@ -110,7 +110,7 @@ fn batches_are_small_and_a_large_record_is_alone() {
 fn an_acknowledgement_has_partition_offset_and_timestamp() {
     let (_cluster, producer) = with_producer(2, &[]);
     let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x").partition(1), outcomes.ticket(0)).unwrap();
+    produce(&*producer, "orders", Message::new("x").partition(1), outcomes.report(0)).unwrap();
     let outcome = outcomes.next();
     let Outcome::Delivered { partition, offset, timestamp_ms } = outcome else { panic!("{outcome:?}") };
     assert_eq!((partition, offset), (1, Some(0)));
@@ -126,7 +126,7 @@ fn keys_go_to_the_partitions_that_javas_client_chooses() {
     let (_cluster, producer) = with_producer(7, &[]);
     for (key, hash) in expected {
         let outcomes = Outcomes::new();
-        producer.produce(&topic("orders"), Message::new("x").key(key), outcomes.ticket(0)).unwrap();
+        produce(&*producer, "orders", Message::new("x").key(key), outcomes.report(0)).unwrap();
         let outcome = outcomes.next();
         let Outcome::Delivered { partition, .. } = outcome else { panic!("{outcome:?}") };
         assert_eq!(partition, (hash & 0x7fff_ffff) % 7, "key {key}");
@@ -139,10 +139,8 @@ fn what_the_client_would_change_silently_is_refused() {
     let (_cluster, producer) = with_producer(1, &[]);
     let outcomes = Outcomes::new();
     for message in [Message::new("x").timestamp_ms(0), Message::new("x").partition(-1)] {
-        let refused = producer.produce(&topic("orders"), message.clone(), outcomes.ticket(0)).unwrap_err();
-        assert_eq!(refused.message, message);
-        assert_eq!(refused.error.kind, FailureKind::Rejected);
-        drop(refused.ticket.into_completion());
+        let refused = produce(&*producer, "orders", message, outcomes.report(0)).unwrap_err();
+        assert_eq!(refused.kind, FailureKind::Rejected);
     }
     assert_eq!(producer.outstanding(), 0);
     producer.close(TIMEOUT);

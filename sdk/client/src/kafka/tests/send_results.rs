@@ -41,7 +41,7 @@ fn a_record_for_a_dead_leader_is_not_sent_although_other_records_are() {
     cluster.broker_down(2).unwrap();
     let producer = producer(&cluster, &[]);
     let outcomes = Outcomes::new();
-    producer.produce(&topic("orders"), Message::new("x").partition(0), outcomes.ticket(0)).unwrap();
+    produce(&*producer, "orders", Message::new("x").partition(0), outcomes.report(0)).unwrap();
     send_all(&*producer, numbered(1, 0..10));
     assert_eq!(producer.close(Duration::ZERO), 1);
     assert!(matches!(outcomes.next(), Outcome::NotSent(_)));

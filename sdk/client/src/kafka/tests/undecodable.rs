@@ -58,8 +58,8 @@ fn a_record_with_too_many_headers_is_neither_sent_nor_delivered_without_them() {
     let with_headers =
         |text, count| (0..count).fold(Message::new(text), |message, _| message.header("a", ""));
     let (outcomes, excessive) = (Outcomes::new(), with_headers("3", MAX_HEADERS + 1));
-    let refused = producer.produce(&topic("orders"), excessive, outcomes.ticket(0)).unwrap_err();
-    assert_eq!(refused.error.kind, FailureKind::Rejected);
+    let refused = produce(&*producer, "orders", excessive, outcomes.report(0)).unwrap_err();
+    assert_eq!(refused.kind, FailureKind::Rejected);
     send_all(&*producer, vec![Message::new("0"), Message::new("1"), with_headers("2", MAX_HEADERS)]);
 
     let plain: BaseProducer =

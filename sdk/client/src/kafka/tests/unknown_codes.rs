@@ -24,7 +24,7 @@ fn a_send_fails_with_the_number() {
         cluster.native().push_errors(Api::InitProducerId.key(), &[code]);
         cluster.native().push_errors(Api::Produce.key(), &[code]);
         let (producer, outcomes) = (producer(&cluster, &[("enable.idempotence", "true")]), Outcomes::new());
-        producer.produce(&topic("orders"), Message::new("0"), outcomes.ticket(0)).unwrap();
+        produce(&*producer, "orders", Message::new("0"), outcomes.report(0)).unwrap();
         let (Outcome::NotSent(error) | Outcome::Unknown(error)) = outcomes.next() else {
             panic!("the send must fail")
         };

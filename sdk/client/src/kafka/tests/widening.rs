@@ -16,17 +16,16 @@ struct Ack {
     client: ThreadId,
 }
 
-struct Reporter(usize, Sender<Result<Ack, Outcome>>);
-
-impl Completion for Reporter {
-    fn complete(self: Box<Self>, outcome: Outcome) {
+/// Returns the callback for the record with this number.
+fn report(number: usize, sender: Sender<Result<Ack, Outcome>>) -> impl Fn(Outcome) + Send + Sync {
+    move |outcome| {
         let ack = match outcome {
             Outcome::Delivered { partition, offset: Some(offset), .. } => {
-                Ok(Ack { number: self.0, partition, offset, client: thread::current().id() })
+                Ok(Ack { number, partition, offset, client: thread::current().id() })
             }
             other => Err(other),
         };
-        self.1.try_send(ack).unwrap();
+        sender.try_send(ack).unwrap();
     }
 }
 
@@ -34,9 +33,7 @@ impl Completion for Reporter {
 fn acks(producer: &dyn ProducerClient, messages: impl IntoIterator<Item = Message>) -> Vec<Ack> {
     let (sender, receiver) = bounded(100_000);
     let send = |(number, message)| {
-        producer
-            .produce(&topic("orders"), message, Ticket::new(Box::new(Reporter(number, sender.clone()))))
-            .unwrap();
+        produce(producer, "orders", message, report(number, sender.clone())).unwrap();
     };
     let count = messages.into_iter().enumerate().map(send).count();
     (0..count).map(|_| receiver.recv_timeout(TIMEOUT).unwrap().unwrap()).collect()
@@ -154,8 +151,8 @@ fn a_hold_lasts_until_a_long_queue_has_emptied() {
     producer.warm(&topic("orders"), TIMEOUT).unwrap();
     let (sender, receiver) = bounded(100_000);
     let send = |partition| {
-        let ticket = Ticket::new(Box::new(Reporter(0, sender.clone())));
-        producer.produce(&topic("orders"), Message::new("x").partition(partition), ticket).unwrap();
+        produce(&*producer, "orders", Message::new("x").partition(partition), report(0, sender.clone()))
+            .unwrap();
     };
     // One client needs three seconds for these, and each acknowledgement adds a record to the queue.
     (0..MANY).for_each(send);
@@ -178,7 +175,7 @@ fn a_recall_and_a_close_cover_the_records_of_every_client_and_those_that_are_hel
         let outcomes = Outcomes::new();
         let send = |number: usize| {
             let message = Message::new("x").partition(i32::try_from(number).unwrap() % PARTITIONS);
-            producer.produce(&topic("orders"), message, outcomes.ticket(number)).unwrap();
+            produce(&*producer, "orders", message, outcomes.report(number)).unwrap();
         };
         (0..24).for_each(send);
         // The records above never end, so this change holds the topic for a second.
@@ -189,11 +186,11 @@ fn a_recall_and_a_close_cover_the_records_of_every_client_and_those_that_are_hel
         }
         assert_eq!(producer.outstanding(), 100);
         if is_recalled {
-            assert_eq!(producer.recall(&|_| true).len(), 100);
+            assert_eq!(TestBlock::recall(&*producer, |_| true).len(), 100);
         } else {
             assert_eq!(producer.close(Duration::ZERO), 100);
+            assert!(outcomes.all(100).values().all(|it| !matches!(it, Outcome::Delivered { .. })));
         }
-        assert!(outcomes.all(100).values().all(|it| !matches!(it, Outcome::Delivered { .. })));
     }
 }
 
@@ -208,9 +205,7 @@ fn a_stalled_client_keeps_its_partitions_while_the_other_clients_give_up_theirs(
     cluster.broker_down(2).unwrap();
     let stalled = Outcomes::new();
     // The third partition of a broker belongs to the third client.
-    producer
-        .produce(&topic("orders"), Message::new("x").partition(PARTITIONS + 2), stalled.ticket(0))
-        .unwrap();
+    produce(&*producer, "orders", Message::new("x").partition(PARTITIONS + 2), stalled.report(0)).unwrap();
     producer.set_connections(Connections::Fixed(1));
     await_clients(&*producer, 2);
     cluster.broker_up(2).unwrap();

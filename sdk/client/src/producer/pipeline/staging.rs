@@ -121,8 +121,7 @@ impl TopicPipeline {
     /// `message.max.bytes`, so that the caller of an oversized send gets its error at once.
     fn max_packed_length(&self) -> Option<usize> {
         let active = self.active();
-        let active =
-            active.as_ref().filter(|it| !self.is_held() && it.binding.lease.client().takes_blocks())?;
+        let active = active.as_ref().filter(|_| !self.is_held())?;
         let max_message = active.limits.max_message;
         Some((self.shared.pool.block_size().min(MAX_BLOCK_SIZE) / MIN_RECORDS).min(max_message / 2))
     }

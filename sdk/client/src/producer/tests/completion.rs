@@ -76,8 +76,6 @@ enum Event {
     Refuse(usize, FailureKind),
     ReportNotSent(FailureKind),
     ReportUnknown(FailureKind),
-    /// The client drops its records without a report.
-    Lose,
     KillCluster,
     Close,
     Hold,
@@ -100,7 +98,6 @@ impl Event {
             Self::Refuse(count, kind) => (0..count).for_each(|_| cluster.refuse_next(kind, "refused")),
             Self::ReportNotSent(kind) => report_all(Outcome::NotSent(failure(kind, "failed"))),
             Self::ReportUnknown(kind) => report_all(Outcome::Unknown(failure(kind, "failed"))),
-            Self::Lose => cluster.lose_all(),
             Self::KillCluster => cluster.dead.store(true, Ordering::SeqCst),
             Self::Close => {
                 fixture.producers.close(Duration::from_secs(4)).await;
@@ -142,7 +139,7 @@ async fn every_method_completes_once_and_releases_its_memory_for_every_outcome()
 
     check(10, Refuse(all, QueueFull), Nothing, |it| not_sent(it, QueueFull)).await;
     check(10, Refuse(1, Fatal), DeliverOnNewClient, Result::is_ok).await;
-    check(10, Nothing, Lose, |it| unknown(it, Other)).await;
+    check(10, Nothing, ReportUnknown(Other), |it| unknown(it, Other)).await;
     // Timed out in the queue, and on the wire.
     check(10, Nothing, ReportNotSent(Unreachable), |it| not_sent(it, Unreachable)).await;
     check(10, Nothing, ReportUnknown(Unreachable), |it| unknown(it, Unreachable)).await;

@@ -15,9 +15,8 @@ use zms_core::metadata::{ClusterSpec, name::TopicName};
 
 use crate::{
     engine::{
-        AssignmentListener, ClusterAdmin, Completion, ConsumerClient, ConsumerSpec, Engine, EngineError,
-        FailureKind, OpenError, Outcome, ProducerClient, ProducerSpec, Refused, StagedBlock, Ticket,
-        TopicInfo,
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind,
+        OpenError, Outcome, ProducerClient, ProducerSpec, RecordBlock, StagedBlock, TopicInfo,
     },
     message::Message,
 };
@@ -101,13 +100,24 @@ pub(super) struct FakeClient {
     /// The topics that the client has been asked about or has sent to.
     topics: Mutex<BTreeSet<String>>,
     cluster: Arc<FakeCluster>,
-    queue: Mutex<VecDeque<(Message, Ticket)>>,
-    /// Recalled records, which still reach the cluster.
-    ghosts: Mutex<VecDeque<Message>>,
+    /// Recalled records stay here, and still reach the cluster.
+    queue: Mutex<VecDeque<Queued>>,
     delivering: Mutex<()>,
     outstanding: AtomicUsize,
     closed: AtomicBool,
     fatal: Mutex<Option<EngineError>>,
+}
+
+/// A record that a client has accepted.
+struct Queued {
+    block: Arc<dyn RecordBlock>,
+    index: usize,
+}
+
+impl fmt::Debug for Queued {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.block.records().get(self.index).fmt(f)
+    }
 }
 
 pub(super) fn failure(kind: FailureKind, reason: &str) -> EngineError {
@@ -157,18 +167,8 @@ impl FakeCluster {
     /// Completes the oldest record of each client with an outcome.
     pub(super) fn report_first(&self, outcome: &Outcome) {
         for client in self.clients() {
-            if let Some((_, ticket)) = client.next() {
-                client.report(ticket, outcome.clone());
-            }
-        }
-    }
-
-    /// Drops every record without a report.
-    pub(super) fn lose_all(&self) {
-        for client in self.clients() {
-            while let Some((_, ticket)) = client.next() {
-                client.outstanding.fetch_sub(1, Ordering::SeqCst);
-                drop(ticket);
+            if let Some(record) = client.next() {
+                client.report(record, outcome.clone());
             }
         }
     }
@@ -177,8 +177,12 @@ impl FakeCluster {
         self.clients().iter().map(|client| client.outstanding()).sum()
     }
 
+    /// Counts the records whose report the SDK waits for.
     pub(super) fn queued(&self) -> usize {
-        self.clients().iter().map(|client| client.queue.lock().len()).sum()
+        let awaited = |client: &Arc<FakeClient>| {
+            client.queue.lock().iter().filter(|record| !record.block.is_recalled()).count()
+        };
+        self.clients().iter().map(awaited).sum()
     }
 
     /// Makes the client reject its next record.
@@ -229,18 +233,33 @@ impl fmt::Debug for FakeCluster {
 }
 
 impl FakeClient {
+    fn enqueue(&self, record: Queued) -> Result<(), EngineError> {
+        if let Some(error) = self.fatal().or_else(|| self.cluster.refusals.lock().pop_front()) {
+            return Err(error);
+        }
+        let mut queue = self.queue.lock();
+        if self.closed.load(Ordering::SeqCst) {
+            return Err(failure(FailureKind::Purged, "closed"));
+        }
+        self.outstanding.fetch_add(1, Ordering::SeqCst);
+        queue.push_back(record);
+        drop(queue);
+        let hook = self.cluster.on_produce.lock().take();
+        if let Some(hook) = hook {
+            hook();
+        }
+        Ok(())
+    }
+
     fn deliver_all(&self) {
         // Serialized, so that records are logged in the order in which they leave the queue.
         let _turn = self.delivering.lock();
-        while let Some(message) = self.ghosts.lock().pop_front() {
-            self.outstanding.fetch_sub(1, Ordering::SeqCst);
-            self.cluster.log.lock().push(Delivered { cluster: self.cluster.name.clone(), message });
-        }
-        while let Some((message, ticket)) = self.next() {
+        while let Some(record) = self.next() {
+            let message = record.block.records().message(record.index);
             let cluster = self.cluster.name.clone();
             if self.cluster.refuses(&message) {
                 let error = failure(FailureKind::TooLarge, "Broker: Message size too large");
-                self.report(ticket, Outcome::Returned(error, Box::new(message)));
+                self.report(record, Outcome::Returned(error, Box::new(message)));
                 continue;
             }
             let offset = {
@@ -248,17 +267,17 @@ impl FakeClient {
                 log.push(Delivered { cluster, message });
                 i64::try_from(log.len()).ok()
             };
-            self.report(ticket, Outcome::Delivered { partition: 0, offset, timestamp_ms: None });
+            self.report(record, Outcome::Delivered { partition: 0, offset, timestamp_ms: None });
         }
     }
 
-    fn next(&self) -> Option<(Message, Ticket)> {
+    fn next(&self) -> Option<Queued> {
         self.queue.lock().pop_front()
     }
 
-    fn report(&self, ticket: Ticket, outcome: Outcome) {
+    fn report(&self, record: Queued, outcome: Outcome) {
         self.outstanding.fetch_sub(1, Ordering::SeqCst);
-        ticket.complete(outcome);
+        record.block.complete(&[(record.index, outcome)]);
     }
 }
 
@@ -295,33 +314,24 @@ impl Engine for FakeEngine {
 }
 
 impl ProducerClient for FakeClient {
-    fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
+    fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {
         self.topics.lock().insert(topic.to_string());
-        if let Some(error) = self.fatal().or_else(|| self.cluster.refusals.lock().pop_front()) {
-            return Err(Refused { error, message, ticket });
+        let mut refused: Vec<(usize, EngineError)> = Vec::new();
+        for index in 0..block.records().len() {
+            // A client that has failed accepts none of the remaining records.
+            let fatal = refused.last().map(|(_, error)| error).filter(|it| it.kind == FailureKind::Fatal);
+            let result = match fatal {
+                Some(error) => Err(error.clone()),
+                None => self.enqueue(Queued { block: block.clone(), index }),
+            };
+            refused.extend(result.err().map(|error| (index, error)));
         }
-        let mut queue = self.queue.lock();
-        if self.closed.load(Ordering::SeqCst) {
-            drop(queue);
-            return Err(Refused { error: failure(FailureKind::Purged, "closed"), message, ticket });
-        }
-        self.outstanding.fetch_add(1, Ordering::SeqCst);
-        queue.push_back((message, ticket));
-        drop(queue);
-        let hook = self.cluster.on_produce.lock().take();
-        if let Some(hook) = hook {
-            hook();
-        }
-        Ok(())
+        refused
     }
 
     fn adapt_linger(&self) -> std::io::Result<()> {
         self.cluster.adaptive_clients.fetch_add(1, Ordering::SeqCst);
         Ok(())
-    }
-
-    fn takes_blocks(&self) -> bool {
-        self.cluster.stages.load(Ordering::SeqCst)
     }
 
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
@@ -330,15 +340,11 @@ impl ProducerClient for FakeClient {
         stages
     }
 
-    fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
-        let mut queue = self.queue.lock();
-        let all = std::mem::take(&mut *queue);
-        let is_wanted = |ticket: &Ticket| ticket.completion().is_some_and(wanted);
-        let (recalled, rest): (VecDeque<_>, VecDeque<_>) =
-            all.into_iter().partition(|(_, ticket)| is_wanted(ticket));
-        *queue = rest;
-        self.ghosts.lock().extend(recalled.iter().map(|(message, _)| message.clone()));
-        recalled.into()
+    fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>> {
+        let mut blocks: Vec<_> = self.queue.lock().iter().map(|record| record.block.clone()).collect();
+        blocks.dedup_by(|one, next| Arc::ptr_eq(one, next));
+        blocks.retain(|block| wanted(&**block));
+        blocks
     }
 
     fn warm(&self, topic: &TopicName, limit: Duration) -> Result<TopicInfo, EngineError> {
@@ -381,9 +387,6 @@ impl ProducerClient for FakeClient {
                 return 0;
             }
             self.cluster.closed.fetch_add(1, Ordering::SeqCst);
-            if self.cluster.dead.load(Ordering::SeqCst) {
-                self.outstanding.fetch_sub(self.ghosts.lock().drain(..).count(), Ordering::SeqCst);
-            }
             if self.cluster.dead.load(Ordering::SeqCst) || self.fatal().is_some() {
                 queue.drain(..).collect()
             } else {
@@ -391,11 +394,11 @@ impl ProducerClient for FakeClient {
             }
         };
         self.deliver_all();
-        let count = given_up.len();
-        for (place, (_, ticket)) in given_up.into_iter().enumerate() {
+        let count = given_up.iter().filter(|record| !record.block.is_recalled()).count();
+        for (place, record) in given_up.into_iter().enumerate() {
             // The first may be on the wire.
             let error = failure(FailureKind::Purged, "given up at close");
-            self.report(ticket, if place == 0 { Outcome::Unknown(error) } else { Outcome::NotSent(error) });
+            self.report(record, if place == 0 { Outcome::Unknown(error) } else { Outcome::NotSent(error) });
         }
         count
     }

@@ -20,13 +20,9 @@ use super::{
     CAPABILITIES, RocketMqEngine, cluster::Cluster, config::Settings, error::failure, io_thread::IoThread,
     names, route::Route,
 };
-use crate::{
-    engine::{
-        BlockRecords, Capabilities, Completion, EngineError, FailureKind, OpenError, Partitioner,
-        ProducerClient, ProducerSpec, RecordBlock, Refused, StagedBlock, Ticket, TopicInfo,
-        ticket_block::TicketBlock,
-    },
-    message::Message,
+use crate::engine::{
+    BlockRecords, Capabilities, EngineError, FailureKind, OpenError, Partitioner, ProducerClient,
+    ProducerSpec, RecordBlock, StagedBlock, TopicInfo,
 };
 
 /// The flush timeout of a producer that is dropped without `close`.
@@ -70,10 +66,6 @@ impl ProducerClient for RocketMqProducer {
         CAPABILITIES
     }
 
-    fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
-        TicketBlock::produce(self, topic, message, ticket)
-    }
-
     fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {
         // Packed records are small and valid.
         if let BlockRecords::One(message) = block.records()
@@ -87,10 +79,6 @@ impl ProducerClient for RocketMqProducer {
         (0..block.records().len()).map(|index| (index, closed())).collect()
     }
 
-    fn takes_blocks(&self) -> bool {
-        true
-    }
-
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
         self.inbox.staging.add(block)
     }
@@ -98,10 +86,6 @@ impl ProducerClient for RocketMqProducer {
     fn adapt_linger(&self) -> io::Result<()> {
         self.inbox.adapt_linger();
         Ok(())
-    }
-
-    fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
-        self.inbox.blocks().iter().filter_map(|block| TicketBlock::take(&**block, wanted)).collect()
     }
 
     fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>> {

@@ -48,8 +48,8 @@ use self::{
 use super::{DROP_GRACE, KafkaProducer, STICKY, validate};
 use crate::{
     engine::{
-        Completion, Connections, EngineError, OpenError, Partitioner, ProducerClient, ProducerSpec,
-        RecordBlock, Refused, StagedBlock, Ticket, TopicInfo, ticket_block::TicketBlock,
+        Connections, EngineError, OpenError, Partitioner, ProducerClient, ProducerSpec, RecordBlock,
+        StagedBlock, TopicInfo,
     },
     kafka::{
         admin::identity::IdentityCheck,
@@ -57,7 +57,6 @@ use crate::{
         ffi::{BatchLimits, BuiltinPartitioner},
         tokens::TokenCache,
     },
-    message::Message,
     util::thread::spawn_detached,
 };
 
@@ -175,10 +174,6 @@ impl WideProducer {
 }
 
 impl ProducerClient for WideProducer {
-    fn produce(&self, topic: &TopicName, message: Message, ticket: Ticket) -> Result<(), Refused> {
-        TicketBlock::produce(self, topic, message, ticket)
-    }
-
     fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)> {
         let shared = &*self.0;
         if let Some(error) = validate(block.records(), shared.first.size_limit) {
@@ -193,10 +188,6 @@ impl ProducerClient for WideProducer {
             shared.wake_manager();
         }
         shared.first.enqueue(topic, block, None)
-    }
-
-    fn takes_blocks(&self) -> bool {
-        true
     }
 
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool {
@@ -226,10 +217,6 @@ impl ProducerClient for WideProducer {
     fn set_producer_expiration(&self, expiration: Duration) {
         self.0.producer_expiration.get_or_init(|| expiration);
         self.0.first.set_producer_expiration(expiration);
-    }
-
-    fn recall(&self, wanted: &dyn Fn(&dyn Completion) -> bool) -> Vec<(Message, Ticket)> {
-        self.blocks().iter().filter_map(|block| TicketBlock::take(&**block, wanted)).collect()
     }
 
     fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>> {
