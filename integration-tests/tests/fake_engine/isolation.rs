@@ -79,18 +79,3 @@ async fn requests_to_dead_clusters_do_not_stop_another_group() {
         subscription.shutdown(TIMEOUT).await.unwrap();
     }
 }
-
-#[tokio::test]
-async fn clients_without_wake_ups_consume_and_do_not_stop_another_group() {
-    let script = Recorder::new();
-    let groups: Vec<_> =
-        (0..GROUPS).map(|_| start(&script, |cluster| cluster.state().never_wakes = true)).collect();
-
-    run_another_group().await;
-
-    for (subscription, cluster) in groups {
-        cluster.fill(0, 5);
-        eventually("the group commits", || cluster.committed(0) == Some(5)).await;
-        subscription.shutdown(TIMEOUT).await.unwrap();
-    }
-}

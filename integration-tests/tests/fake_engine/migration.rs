@@ -92,26 +92,6 @@ async fn offsets_are_read_on_connections_that_were_opened_before_the_cutover() {
 }
 
 #[tokio::test]
-async fn clients_without_wake_ups_swap_roles() {
-    let (fixture, source) = Fixture::new(1);
-    let target = fixture.engine.cluster("b", 1);
-    for cluster in [&source, &target] {
-        cluster.state().never_wakes = true;
-        cluster.fill(0, 5);
-    }
-    let script = Recorder::new();
-    let sub = script.subscribe(fixture.subscriber());
-    fixture.set_migration("prepare", &cutover(&[], &[0]));
-    eventually("both are committed", || (source.committed(0), target.committed(0)) == (Some(5), Some(0)))
-        .await;
-    fixture.switch_to("b");
-    fixture.set_migration("drain", &cutover(&[5], &[0]));
-    eventually("the target flows", || target.committed(0) == Some(5)).await;
-    assert_eq!((script.count(), target.state().members.len()), (10, 1));
-    sub.shutdown(TIMEOUT).await.unwrap();
-}
-
-#[tokio::test]
 async fn secondary_takes_new_settings_that_the_source_rejects() {
     let (fixture, source) = Fixture::new(1);
     let target = fixture.engine.cluster("b", 1);

@@ -150,10 +150,8 @@ impl ConsumerClient for FakeClient {
         Ok(())
     }
 
-    fn set_waker(&mut self, waker: Waker) -> bool {
-        let accepts = !self.control.cluster.state().never_wakes;
-        self.control.cluster.wakers.lock().unwrap().extend(accepts.then_some(waker));
-        accepts
+    fn set_waker(&mut self, waker: Waker) {
+        self.control.cluster.wakers.lock().unwrap().push(waker);
     }
 
     fn assign(&mut self, partitions: &[i32]) -> Result<(), EngineError> {

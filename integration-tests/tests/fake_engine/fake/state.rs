@@ -65,8 +65,6 @@ pub(crate) struct State {
     pub(crate) slow: Duration,
     /// Closing alone takes this long.
     pub(crate) slow_close: Duration,
-    /// Whether new clients refuse a waker, as those of an engine written for version 0.1.0 do.
-    pub(crate) never_wakes: bool,
     /// The number of admin clients opened, and of their requests for committed offsets.
     pub(crate) admin_clients: usize,
     pub(crate) admin_reads: usize,

@@ -119,8 +119,8 @@ impl ConsumerClient for ManualAssignConsumer {
         assigned
     }
 
-    fn set_waker(&mut self, waker: Waker) -> bool {
-        self.client.set_waker(waker)
+    fn set_waker(&mut self, waker: Waker) {
+        self.client.set_waker(waker);
     }
 
     fn report_workers(&mut self, queued_bytes: usize, idle: &[Vec<i32>]) {

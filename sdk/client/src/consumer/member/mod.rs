@@ -135,7 +135,8 @@ impl Member {
     ) -> Self {
         limits.buffer.bytes = assigned.shared.prefetch.rest_of(limits.buffer.bytes);
         let now = Instant::now();
-        let pacing = Pacing::new(client.set_waker(assigned.shared.wakeup.waker()), now);
+        client.set_waker(assigned.shared.wakeup.waker());
+        let pacing = Pacing::new(now);
         Self {
             target,
             switched,

@@ -19,9 +19,10 @@ const IDLE_AFTER: Duration = Duration::from_secs(1);
 
 /// The timing of one member's polls.
 ///
-/// A member whose client can wake it polls without a timeout, and sleeps in the scheduler between polls. Any other waits in
-/// the client's poll, and so does a member that is leaving.
+/// A member polls without a timeout, and sleeps in the scheduler until its client wakes it. A member that is
+/// leaving waits in the client's poll instead.
 pub(super) struct Pacing {
+    /// `false` once the member [stays on its thread](Self::stay_on_thread).
     is_event_driven: bool,
     /// How long the member may wait for an event, in the client or in the scheduler.
     wait: Duration,
@@ -36,9 +37,9 @@ pub(super) struct Pacing {
 }
 
 impl Pacing {
-    pub(super) fn new(is_event_driven: bool, now: Instant) -> Self {
+    pub(super) fn new(now: Instant) -> Self {
         Self {
-            is_event_driven,
+            is_event_driven: true,
             wait: QUIET_WAIT,
             fetched: false,
             is_drained: false,
@@ -118,7 +119,7 @@ mod tests {
     #[test]
     fn a_member_sleeps_only_after_an_empty_poll() {
         let now = Instant::now();
-        let mut pacing = Pacing::new(true, now);
+        let mut pacing = Pacing::new(now);
         assert_eq!(pacing.begin_poll(), Some(Duration::ZERO));
         for (fetched, failed, wait) in
             [(true, false, Duration::ZERO), (false, true, Duration::ZERO), (false, false, QUIET_WAIT)]
@@ -133,7 +134,7 @@ mod tests {
     #[test]
     fn a_member_keeps_its_thread_only_while_its_workers_are_fast() {
         let now = Instant::now();
-        let mut pacing = Pacing::new(true, now);
+        let mut pacing = Pacing::new(now);
         pacing.end_poll(false, false, true);
         let waits: Vec<_> = (0..6)
             .map(|_| {
@@ -145,10 +146,11 @@ mod tests {
     }
 
     #[test]
-    fn a_client_without_wake_ups_waits_in_its_poll() {
+    fn a_member_that_stays_on_its_thread_waits_in_its_poll() {
         let now = Instant::now();
-        let mut pacing = Pacing::new(false, now);
-        assert_eq!(pacing.begin_poll(), Some(QUIET_WAIT));
+        let mut pacing = Pacing::new(now);
+        pacing.stay_on_thread();
+        assert_eq!(pacing.begin_poll(), Some(MAX_BUSY_WAIT));
         assert_eq!(pacing.next_poll(now + IDLE_AFTER), now + IDLE_AFTER);
     }
 }

@@ -82,6 +82,8 @@ impl ConsumerControl for Client {
 }
 
 impl ConsumerClient for Client {
+    fn set_waker(&mut self, _: std::task::Waker) {}
+
     fn poll(&mut self, _: Duration, _: usize, _: &mut Vec<Records>) -> Result<(), EngineError> {
         Ok(())
     }

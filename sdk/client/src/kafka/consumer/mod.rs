@@ -319,10 +319,9 @@ impl ConsumerClient for KafkaConsumer {
         }
     }
 
-    fn set_waker(&mut self, waker: Waker) -> bool {
+    fn set_waker(&mut self, waker: Waker) {
         self.native.commits().waker = Some(waker.clone());
         self.native.context().poll_waker.set_caller(waker);
-        true
     }
 
     fn report_workers(&mut self, queued_bytes: usize, idle: &[Vec<i32>]) {

@@ -23,7 +23,7 @@ impl Woken {
     fn join(cluster: &MockCluster) -> Self {
         let mut member = Member::join_steady(cluster, Listener::passive());
         let (sender, wakeups) = bounded(1);
-        assert!(member.client.set_waker(Waker::from(Arc::new(Signal(sender)))));
+        member.client.set_waker(Waker::from(Arc::new(Signal(sender))));
         let mut woken = Self { member, wakeups, records: 0 };
         woken.drain();
         woken

@@ -199,9 +199,8 @@ impl ConsumerClient for RocketMqConsumer {
         }
     }
 
-    fn set_waker(&mut self, waker: Waker) -> bool {
+    fn set_waker(&mut self, waker: Waker) {
         self.shared.signal.set_waker(waker);
-        true
     }
 
     fn begin_commit(&mut self, offsets: &[CommittedOffset]) -> Result<(), EngineError> {
