@@ -3,9 +3,11 @@
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex},
+    time::Duration,
 };
 
 use tokio::time::timeout;
+use zms_core::metadata::name::TopicName;
 use zms_integration_tests::{
     recorder::Recorder,
     wait::{TIMEOUT, eventually_async},
@@ -17,7 +19,8 @@ use zms_sdk::{
     migration::{CoordinatorConfig, MigrationOptions, Migrator},
     spi::{
         AssignmentListener, BrokerKind, ClusterAdmin, ClusterSpec, ConsumerClient, ConsumerSpec, Engine,
-        Engines, MigrationClient, MigrationEngine, OpenError, ProducerClient, ProducerSpec,
+        EngineError, Engines, GroupDescription, HistoryCopier, MigrationClient, MigrationEngine, OpenError,
+        Partitioner, ProducerClient, ProducerSpec, SharedRegistry,
     },
     testing::Sandbox,
 };
@@ -56,11 +59,60 @@ impl Engine for RecordingEngine {
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
         self.record("admin", cluster).open_admin(cluster)
     }
+
+    fn open_producer_with_partitioner(
+        &self,
+        spec: &ProducerSpec,
+        partitioner: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        self.kafka.open_producer_with_partitioner(spec, partitioner)
+    }
+
+    fn check_producer_properties(&self, properties: &[(String, String)]) -> Result<(), String> {
+        self.kafka.check_producer_properties(properties)
+    }
+
+    fn check_consumer_properties(&self, properties: &[(String, String)]) -> Result<(), String> {
+        self.kafka.check_consumer_properties(properties)
+    }
+
+    fn missing_feature(&self, property: &str, value: &str) -> Option<&'static str> {
+        self.kafka.missing_feature(property, value)
+    }
+
+    fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
+        self.kafka.probe_consumer(spec, timeout)
+    }
+
+    fn describe_group(
+        &self,
+        spec: &ConsumerSpec,
+        timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError> {
+        self.kafka.describe_group(spec, timeout)
+    }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn Engine>> {
+        None
+    }
 }
 
 impl MigrationEngine for RecordingEngine {
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
         self.record("migration", cluster).open_for_moves(cluster)
+    }
+
+    fn history_copier(
+        &self,
+        topic: &TopicName,
+        source: &ClusterSpec,
+        target: &ClusterSpec,
+    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
+        self.kafka.history_copier(topic, source, target)
+    }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
+        None
     }
 }
 

@@ -19,8 +19,8 @@ use zms_sdk::{
     kafka::KafkaEngine,
     producer::{FailureKind, FullCause, ProducerOptions, Profile},
     spi::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, OpenError, ProducerClient,
-        ProducerSpec,
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
+        GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec, SharedRegistry,
     },
     testing::{Api, BrokerError},
 };
@@ -269,6 +269,42 @@ impl Engine for GatedEngine {
 
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
         self.engine.open_admin(cluster)
+    }
+
+    fn open_producer_with_partitioner(
+        &self,
+        spec: &ProducerSpec,
+        partitioner: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        self.engine.open_producer_with_partitioner(spec, partitioner)
+    }
+
+    fn check_producer_properties(&self, properties: &[(String, String)]) -> Result<(), String> {
+        self.engine.check_producer_properties(properties)
+    }
+
+    fn check_consumer_properties(&self, properties: &[(String, String)]) -> Result<(), String> {
+        self.engine.check_consumer_properties(properties)
+    }
+
+    fn missing_feature(&self, property: &str, value: &str) -> Option<&'static str> {
+        self.engine.missing_feature(property, value)
+    }
+
+    fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError> {
+        self.engine.probe_consumer(spec, timeout)
+    }
+
+    fn describe_group(
+        &self,
+        spec: &ConsumerSpec,
+        timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError> {
+        self.engine.describe_group(spec, timeout)
+    }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn Engine>> {
+        None
     }
 }
 

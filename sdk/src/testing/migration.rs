@@ -17,9 +17,10 @@ use zms_core::{
 use crate::{
     engine::{
         ClusterAdmin, Engine, EngineError, FailureKind, OpenError,
-        migration::{MigrationClient, MigrationEngine, start_commits},
+        migration::{HistoryCopier, MigrationClient, MigrationEngine, start_commits},
     },
     kafka::KafkaEngine,
+    registry::port::SharedRegistry,
 };
 
 /// Returns short waits. A sandbox has no lagging replicas and no unregistered producers.
@@ -52,6 +53,19 @@ impl MigrationEngine for SandboxEngine {
             kafka: self.kafka.open_for_moves(cluster)?,
             closed: Arc::clone(&self.closed),
         }))
+    }
+
+    fn history_copier(
+        &self,
+        _: &TopicName,
+        _: &ClusterSpec,
+        _: &ClusterSpec,
+    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
+        Ok(None)
+    }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
+        None
     }
 }
 

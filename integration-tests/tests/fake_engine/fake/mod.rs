@@ -17,8 +17,8 @@ use zms_core::metadata::ClusterSpec;
 use zms_sdk::{
     producer::FailureKind,
     spi::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, OpenError,
-        ProducerClient, ProducerSpec,
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
+        GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec, SharedRegistry,
     },
 };
 
@@ -68,6 +68,35 @@ impl Engine for FakeEngine {
         }
         cluster.state().admin_clients += 1;
         Ok(Arc::new(FakeAdmin(FakeControl { cluster, member: usize::MAX })))
+    }
+
+    fn open_producer_with_partitioner(
+        &self,
+        spec: &ProducerSpec,
+        _: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        let reason = "its engine does not support a custom partitioner".to_owned();
+        Err(OpenError::Config { cluster: spec.cluster.name.to_string(), reason })
+    }
+
+    fn check_producer_properties(&self, _: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn check_consumer_properties(&self, _: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn missing_feature(&self, _: &str, _: &str) -> Option<&'static str> {
+        None
+    }
+
+    fn describe_group(&self, _: &ConsumerSpec, _: Duration) -> Result<Option<GroupDescription>, EngineError> {
+        Ok(None)
+    }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn Engine>> {
+        None
     }
 }
 

@@ -79,18 +79,14 @@ pub trait MigrationEngine: Send + Sync + fmt::Debug + 'static {
     /// [`OpenError`] when the configuration is refused.
     fn history_copier(
         &self,
-        _topic: &TopicName,
-        _source: &ClusterSpec,
-        _target: &ClusterSpec,
-    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        source: &ClusterSpec,
+        target: &ClusterSpec,
+    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError>;
 
     /// Returns an engine whose clients keep their state in `registry`, or `None` if they have none. An engine
     /// that wraps another must forward this call.
-    fn with_registry(&self, _registry: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
-        None
-    }
+    fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>>;
 }
 
 /// The migration coordinator's client for one cluster. Every call blocks for up to about its timeout.

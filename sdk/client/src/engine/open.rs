@@ -36,11 +36,8 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     fn open_producer_with_partitioner(
         &self,
         spec: &ProducerSpec,
-        _partitioner: Partitioner,
-    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
-        let reason = "its engine does not support a custom partitioner".to_owned();
-        Err(OpenError::Config { cluster: spec.cluster.name.to_string(), reason })
-    }
+        partitioner: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError>;
 
     /// Blocking: opens a consumer of `spec.topic`. Waits like [`open_producer`](Self::open_producer).
     ///
@@ -56,31 +53,23 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     ///
     /// # Errors
     /// A description of the first property that is invalid on any cluster.
-    fn check_producer_properties(&self, _properties: &[(String, String)]) -> Result<(), String> {
-        Ok(())
-    }
+    fn check_producer_properties(&self, properties: &[(String, String)]) -> Result<(), String>;
 
     /// Validates consumer properties without opening a client. Does not block.
     ///
     /// # Errors
     /// A description of the first property that is invalid on any cluster.
-    fn check_consumer_properties(&self, _properties: &[(String, String)]) -> Result<(), String> {
-        Ok(())
-    }
+    fn check_consumer_properties(&self, properties: &[(String, String)]) -> Result<(), String>;
 
     /// Returns the cargo feature that a property needs, if this build lacks it. Does not block.
-    fn missing_feature(&self, _property: &str, _value: &str) -> Option<&'static str> {
-        None
-    }
+    fn missing_feature(&self, property: &str, value: &str) -> Option<&'static str>;
 
     /// Blocking: checks, without joining the group, that a consumer can be created, connects and finds its topic. A
     /// subscription calls this before it gives up a working client.
     ///
     /// # Errors
     /// [`EngineError`] with the reason why such a consumer would not work now.
-    fn probe_consumer(&self, _spec: &ConsumerSpec, _timeout: Duration) -> Result<(), EngineError> {
-        Ok(())
-    }
+    fn probe_consumer(&self, spec: &ConsumerSpec, timeout: Duration) -> Result<(), EngineError>;
 
     /// Blocking: describes a consumer's group without joining it, so that the consumer can choose its assignor. Returns
     /// `None` if the engine does not support this.
@@ -89,11 +78,9 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// [`EngineError`] if the coordinator denies the request or does not respond in time.
     fn describe_group(
         &self,
-        _spec: &ConsumerSpec,
-        _timeout: Duration,
-    ) -> Result<Option<GroupDescription>, EngineError> {
-        Ok(None)
-    }
+        spec: &ConsumerSpec,
+        timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError>;
 
     /// Opens an admin client.
     ///
@@ -103,9 +90,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
 
     /// Returns an engine whose clients keep their state in `registry`, or `None` if they have none. An engine
     /// that wraps another must forward this call.
-    fn with_registry(&self, _registry: &SharedRegistry) -> Option<Arc<dyn Engine>> {
-        None
-    }
+    fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn Engine>>;
 }
 
 /// The settings of a producer client.

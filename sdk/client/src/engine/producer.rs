@@ -45,9 +45,7 @@ pub enum Connections {
 /// A producer on one cluster, shared by many topics.
 pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// Returns the features of the brokers. The SDK refuses a message that needs another one. Does not block.
-    fn capabilities(&self) -> Capabilities {
-        Capabilities::default()
-    }
+    fn capabilities(&self) -> Capabilities;
 
     /// Enqueues a block's records in order without blocking, and returns the indices of the refused ones in
     /// order. Records of one partition are sent in call order. A client that has failed or closed refuses all.
@@ -61,13 +59,11 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
 
     /// Stops sending the blocks that the caller has [taken back](RecordBlock::is_recalled), if the engine can.
     #[doc(hidden)]
-    fn withhold_recalled(&self) {}
+    fn withhold_recalled(&self);
 
     /// Has the client send `block` within about a millisecond, on another thread. Returns `false` if the client will not.
     #[doc(hidden)]
-    fn stage(&self, _block: Arc<dyn StagedBlock>) -> bool {
-        false
-    }
+    fn stage(&self, block: Arc<dyn StagedBlock>) -> bool;
 
     /// Lets the client skip `linger.ms` while waiting gathers no records. The SDK calls it once, before the
     /// first record.
@@ -75,18 +71,16 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// # Errors
     /// The operating system's error if the client cannot start a thread.
     #[doc(hidden)]
-    fn adapt_linger(&self) -> std::io::Result<()> {
-        Ok(())
-    }
+    fn adapt_linger(&self) -> std::io::Result<()>;
 
     /// Lets the client use several connections to a broker. The SDK calls it before the first record.
     #[doc(hidden)]
-    fn set_connections(&self, _connections: Connections) {}
+    fn set_connections(&self, connections: Connections);
 
     /// Tells the client how soon the brokers forget an idle producer. The SDK calls it before the first
     /// record, if the registry has that time.
     #[doc(hidden)]
-    fn set_producer_expiration(&self, _expiration: Duration) {}
+    fn set_producer_expiration(&self, expiration: Duration);
 
     /// Blocking: fetches a topic's metadata, so that its first record does not wait for it.
     ///
@@ -98,41 +92,33 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// [`EngineError`]. Only [`FailureKind::Unreachable`] means that the cluster is down.
-    fn ping(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
-        self.warm(topic, timeout).map(drop)
-    }
+    fn ping(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 
     /// Blocking: connects to the topic's partition leaders, so that its first records do not wait for that. Best effort.
-    fn meet(&self, _topic: &TopicName, _timeout: Duration) {}
+    fn meet(&self, topic: &TopicName, timeout: Duration);
 
     /// Blocking: checks that the leaders of the topic's partitions respond. The default fetches its metadata.
     #[doc(hidden)]
-    fn check_leaders(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
-        self.warm(topic, timeout).map(drop)
-    }
+    fn check_leaders(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 
     /// Blocking: checks that this client may write to the topic, as far as the brokers report that.
     ///
     /// # Errors
     /// [`EngineError`] when it may not, or when the request fails.
-    fn check_write_access(&self, _topic: &TopicName, _timeout: Duration) -> Result<(), EngineError> {
-        Ok(())
-    }
+    fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 
     /// Blocking: whether the topic was deleted and created again since the first call for it. The SDK then sends to the
     /// topic through another client. Engines whose clients recover by themselves keep the default, `false`.
     ///
     /// # Errors
     /// [`EngineError`] if the cluster does not respond.
-    fn was_recreated(&self, _topic: &TopicName, _timeout: Duration) -> Result<bool, EngineError> {
-        Ok(false)
-    }
+    fn was_recreated(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError>;
 
     /// Returns the number of records that await their delivery report.
     fn outstanding(&self) -> usize;
 
     /// Blocking: sends lingering records at once, until none is outstanding or the timeout expires.
-    fn hurry(&self, _timeout: Duration) {}
+    fn hurry(&self, timeout: Duration);
 
     /// Returns the error that has made this client unusable, if any.
     fn fatal(&self) -> Option<EngineError>;

@@ -37,10 +37,13 @@ use zms_core::metadata::{
 };
 
 use self::tokens::TokenCache;
-use crate::engine::{
-    AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, GroupDescription,
-    OpenError, Partitioner, ProducerClient, ProducerSpec,
-    migration::{HistoryCopier, MigrationClient, MigrationEngine},
+use crate::{
+    engine::{
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
+        GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec,
+        migration::{HistoryCopier, MigrationClient, MigrationEngine},
+    },
+    registry::port::SharedRegistry,
 };
 
 pub(crate) use self::tokens::LocalTokens;
@@ -134,6 +137,10 @@ impl Engine for KafkaEngine {
     fn open_admin(&self, cluster: &ClusterSpec) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
         Ok(Arc::new(admin::KafkaAdmin::open(cluster, &self.tokens)?))
     }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn Engine>> {
+        None
+    }
 }
 
 impl MigrationEngine for KafkaEngine {
@@ -148,5 +155,9 @@ impl MigrationEngine for KafkaEngine {
 
     fn open_for_moves(&self, cluster: &ClusterSpec) -> Result<Arc<dyn MigrationClient>, OpenError> {
         Ok(Arc::new(admin::KafkaAdmin::open(cluster, &self.tokens)?))
+    }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
+        None
     }
 }

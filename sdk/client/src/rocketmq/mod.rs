@@ -39,15 +39,15 @@ use std::{
     time::Duration,
 };
 
-use zms_core::metadata::ClusterSpec;
+use zms_core::metadata::{ClusterSpec, name::TopicName};
 
 use self::{
     admin::RocketMqAdmin, consumer::RocketMqConsumer, layout_store::Reliance, producer::RocketMqProducer,
 };
 use crate::engine::{
     AssignmentListener, Capabilities, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
-    OpenError, Partitioner, ProducerClient, ProducerSpec,
-    migration::{MigrationClient, MigrationEngine},
+    GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec,
+    migration::{HistoryCopier, MigrationClient, MigrationEngine},
 };
 use crate::registry::port::{Registry, SharedRegistry};
 
@@ -110,6 +110,22 @@ impl Engine for RocketMqEngine {
     fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn Engine>> {
         Some(Arc::new(Self { registry: Some(Arc::downgrade(registry)) }))
     }
+
+    fn check_producer_properties(&self, _: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn check_consumer_properties(&self, _: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn missing_feature(&self, _: &str, _: &str) -> Option<&'static str> {
+        None
+    }
+
+    fn describe_group(&self, _: &ConsumerSpec, _: Duration) -> Result<Option<GroupDescription>, EngineError> {
+        Ok(None)
+    }
 }
 
 impl MigrationEngine for RocketMqEngine {
@@ -119,5 +135,14 @@ impl MigrationEngine for RocketMqEngine {
 
     fn with_registry(&self, registry: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
         Some(Arc::new(Self { registry: Some(Arc::downgrade(registry)) }))
+    }
+
+    fn history_copier(
+        &self,
+        _: &TopicName,
+        _: &ClusterSpec,
+        _: &ClusterSpec,
+    ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
+        Ok(None)
     }
 }

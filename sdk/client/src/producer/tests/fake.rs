@@ -15,10 +15,12 @@ use zms_core::metadata::{ClusterSpec, name::TopicName};
 
 use crate::{
     engine::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind,
-        OpenError, Outcome, ProducerClient, ProducerSpec, RecordBlock, StagedBlock, TopicInfo,
+        AssignmentListener, Capabilities, ClusterAdmin, Connections, ConsumerClient, ConsumerSpec, Engine,
+        EngineError, FailureKind, GroupDescription, OpenError, Outcome, Partitioner, ProducerClient,
+        ProducerSpec, RecordBlock, StagedBlock, TopicInfo,
     },
     message::Message,
+    registry::port::SharedRegistry,
 };
 
 /// A record that a cluster has persisted.
@@ -311,6 +313,39 @@ impl Engine for FakeEngine {
         let cluster = cluster.name.to_string();
         Err(OpenError::Config { cluster, reason: "only producers are faked".to_owned() })
     }
+
+    fn open_producer_with_partitioner(
+        &self,
+        spec: &ProducerSpec,
+        _: Partitioner,
+    ) -> Result<Arc<dyn ProducerClient>, OpenError> {
+        let reason = "its engine does not support a custom partitioner".to_owned();
+        Err(OpenError::Config { cluster: spec.cluster.name.to_string(), reason })
+    }
+
+    fn check_producer_properties(&self, _: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn check_consumer_properties(&self, _: &[(String, String)]) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn missing_feature(&self, _: &str, _: &str) -> Option<&'static str> {
+        None
+    }
+
+    fn probe_consumer(&self, _: &ConsumerSpec, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn describe_group(&self, _: &ConsumerSpec, _: Duration) -> Result<Option<GroupDescription>, EngineError> {
+        Ok(None)
+    }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn Engine>> {
+        None
+    }
 }
 
 impl ProducerClient for FakeClient {
@@ -402,4 +437,30 @@ impl ProducerClient for FakeClient {
         }
         count
     }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
+    fn withhold_recalled(&self) {}
+
+    fn set_connections(&self, _: Connections) {}
+
+    fn set_producer_expiration(&self, _: Duration) {}
+
+    fn ping(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        self.warm(topic, timeout).map(drop)
+    }
+
+    fn meet(&self, _: &TopicName, _: Duration) {}
+
+    fn check_leaders(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        self.warm(topic, timeout).map(drop)
+    }
+
+    fn check_write_access(&self, _: &TopicName, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn hurry(&self, _: Duration) {}
 }

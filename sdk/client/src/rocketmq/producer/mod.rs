@@ -21,8 +21,8 @@ use super::{
     names, route::Route,
 };
 use crate::engine::{
-    BlockRecords, Capabilities, EngineError, FailureKind, OpenError, Partitioner, ProducerClient,
-    ProducerSpec, RecordBlock, StagedBlock, TopicInfo,
+    BlockRecords, Capabilities, Connections, EngineError, FailureKind, OpenError, Partitioner,
+    ProducerClient, ProducerSpec, RecordBlock, StagedBlock, TopicInfo,
 };
 
 /// The flush timeout of a producer that is dropped without `close`.
@@ -146,6 +146,18 @@ impl ProducerClient for RocketMqProducer {
         self.inbox.begin_close(timeout);
         // A completion may call this on the client's thread, which must not wait for itself.
         if self.io.is_current() { self.outstanding() } else { self.inbox.await_close() }
+    }
+
+    fn set_connections(&self, _: Connections) {}
+
+    fn set_producer_expiration(&self, _: Duration) {}
+
+    fn check_leaders(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        self.warm(topic, timeout).map(drop)
+    }
+
+    fn was_recreated(&self, _: &TopicName, _: Duration) -> Result<bool, EngineError> {
+        Ok(false)
     }
 }
 

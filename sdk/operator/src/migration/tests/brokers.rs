@@ -19,9 +19,12 @@ use super::{
     failing::{FailingCopier, Fault},
     *,
 };
-use crate::engine::{
-    ClusterAdmin, EngineError, OpenError,
-    migration::{HistoryCopier, MigrationClient, MigrationEngine},
+use crate::{
+    engine::{
+        ClusterAdmin, EngineError, OpenError,
+        migration::{HistoryCopier, MigrationClient, MigrationEngine},
+    },
+    registry::port::SharedRegistry,
 };
 
 /// All clusters of a test. Clones share them.
@@ -83,6 +86,10 @@ impl MigrationEngine for Brokers {
         _: &ClusterSpec,
     ) -> Result<Option<Box<dyn HistoryCopier>>, OpenError> {
         Ok(Some(Box::new(FailingCopier)))
+    }
+
+    fn with_registry(&self, _: &SharedRegistry) -> Option<Arc<dyn MigrationEngine>> {
+        None
     }
 }
 

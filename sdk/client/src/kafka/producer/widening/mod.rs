@@ -48,8 +48,8 @@ use self::{
 use super::{DROP_GRACE, KafkaProducer, STICKY, validate};
 use crate::{
     engine::{
-        Connections, EngineError, OpenError, Partitioner, ProducerClient, ProducerSpec, RecordBlock,
-        StagedBlock, TopicInfo,
+        Capabilities, Connections, EngineError, OpenError, Partitioner, ProducerClient, ProducerSpec,
+        RecordBlock, StagedBlock, TopicInfo,
     },
     kafka::{
         admin::identity::IdentityCheck,
@@ -272,6 +272,14 @@ impl ProducerClient for WideProducer {
             return self.outstanding();
         }
         clients.iter().map(|client| client.await_close()).sum()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
+    fn ping(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError> {
+        self.warm(topic, timeout).map(drop)
     }
 }
 
