@@ -3,15 +3,16 @@
 use std::{
     collections::BTreeMap,
     sync::Arc,
-    task::Waker,
+    task::{Poll, Waker},
     time::{Duration, Instant},
 };
 
+use zms_core::consumer::backpressure::PollSize;
 use zms_sdk::{
     producer::FailureKind,
     spi::{
-        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, EngineError, LogRange, Records,
-        Start, TopicMetadata,
+        AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, EngineError,
+        FetchObstacle, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
     },
 };
 
@@ -93,6 +94,14 @@ impl ConsumerControl for FakeClient {
         limit: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
         self.control.offsets_for_times(partitions, timestamp_ms, limit)
+    }
+
+    fn truncation(&self, _: i32, _: i64, _: Duration) -> Result<Option<i64>, EngineError> {
+        Ok(None)
+    }
+
+    fn ownership_deadline(&self, _: i32) -> Option<Arc<OwnershipDeadline>> {
+        None
     }
 }
 
@@ -195,6 +204,41 @@ impl ConsumerClient for FakeClient {
         let slow = state.slow + state.slow_close;
         drop(state);
         std::thread::sleep(slow);
+    }
+
+    fn poll_evenly(
+        &mut self,
+        timeout: Duration,
+        size: PollSize,
+        into: &mut Vec<Records>,
+    ) -> Result<(), EngineError> {
+        self.poll(timeout, size.each, into)
+    }
+
+    fn report_workers(&mut self, _: usize, _: &[Vec<i32>]) {}
+
+    fn refresh_partitions(&mut self, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+        Poll::Ready(Ok(None))
+    }
+
+    fn known_end(&self, _: i32) -> Option<i64> {
+        None
+    }
+
+    fn fetch_obstacle(&self, _: i32) -> Option<FetchObstacle> {
+        None
+    }
+
+    fn known_topic_id(&self) -> Option<TopicId> {
+        None
+    }
+
+    fn fetch_position(&self, _: i32) -> Option<i64> {
+        None
     }
 }
 

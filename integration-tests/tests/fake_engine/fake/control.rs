@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use zms_sdk::{
     producer::FailureKind,
-    spi::{CommittedOffset, ConsumerControl, EngineError, LogRange, Start, TopicMetadata},
+    spi::{CommittedOffset, ConsumerControl, EngineError, LogRange, OwnershipDeadline, Start, TopicMetadata},
 };
 
 use super::{cluster::FakeCluster, failure, state::State};
@@ -104,5 +104,13 @@ impl ConsumerControl for FakeControl {
             };
             Ok(partitions.iter().map(first).collect())
         })
+    }
+
+    fn truncation(&self, _: i32, _: i64, _: Duration) -> Result<Option<i64>, EngineError> {
+        Ok(None)
+    }
+
+    fn ownership_deadline(&self, _: i32) -> Option<Arc<OwnershipDeadline>> {
+        None
     }
 }

@@ -144,27 +144,16 @@ pub trait ConsumerControl {
     ///
     /// # Errors
     /// [`EngineError`] if the topic does not exist or no broker responds in time.
-    fn topic_metadata(&self, _timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
-        Ok(None)
-    }
+    fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError>;
 
     /// Blocking: returns where the log was truncated, for an `offset` beyond its end. With `None`, the
     /// partition restarts at the log start.
     #[doc(hidden)]
-    fn truncation(
-        &self,
-        _partition: i32,
-        _offset: i64,
-        _timeout: Duration,
-    ) -> Result<Option<i64>, EngineError> {
-        Ok(None)
-    }
+    fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError>;
 
     /// Returns the deadline of a partition that is just being assigned, if the member can lose it unawares.
     #[doc(hidden)]
-    fn ownership_deadline(&self, _partition: i32) -> Option<Arc<OwnershipDeadline>> {
-        None
-    }
+    fn ownership_deadline(&self, partition: i32) -> Option<Arc<OwnershipDeadline>>;
 }
 
 /// A consumer of one topic on one cluster, as a group member or with manual assignment. Used by one thread at a time, which
@@ -187,9 +176,7 @@ pub trait ConsumerClient: ConsumerControl + Send {
         timeout: Duration,
         size: PollSize,
         into: &mut Vec<Records>,
-    ) -> Result<(), EngineError> {
-        self.poll(timeout, size.each, into)
-    }
+    ) -> Result<(), EngineError>;
 
     /// Makes the client call `waker` whenever [`poll`](Self::poll) or [`poll_commit`](Self::poll_commit) may have
     /// something new to do, also because a partition was resumed or a poll has left events unserved.
@@ -202,7 +189,7 @@ pub trait ConsumerClient: ConsumerControl + Send {
     /// Tells the client how many bytes of polled records are not handled yet, and the partitions of each
     /// `idle` worker. To fetch for those, the client may discard what it has prefetched for others.
     #[doc(hidden)]
-    fn report_workers(&mut self, _queued_bytes: usize, _idle: &[Vec<i32>]) {}
+    fn report_workers(&mut self, queued_bytes: usize, idle: &[Vec<i32>]);
 
     /// Starts an asynchronous [`commit`](ConsumerControl::commit), whose result [`poll_commit`](Self::poll_commit) returns.
     ///
@@ -234,44 +221,30 @@ pub trait ConsumerClient: ConsumerControl + Send {
     ///
     /// # Errors
     /// [`EngineError`] if no broker responds.
-    fn refresh_partitions(&mut self, _timeout: Duration) -> Result<(), EngineError> {
-        Ok(())
-    }
+    fn refresh_partitions(&mut self, timeout: Duration) -> Result<(), EngineError>;
 
     /// Asks the brokers for the group's assignment, or returns their response to an earlier call. Does not
     /// block. The result is `None` during a rebalance, and from brokers that cannot describe the group.
     #[doc(hidden)]
-    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
-        Poll::Ready(Ok(None))
-    }
+    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>>;
 
     /// A partition's high watermark, if known. The client should keep it current while it does not fetch the
     /// partition, because the lag and the health rest on it. Does not block.
-    fn known_end(&self, _partition: i32) -> Option<i64> {
-        None
-    }
+    fn known_end(&self, partition: i32) -> Option<i64>;
 
     /// What keeps the client from fetching a partition, if it knows. Does not block.
     #[doc(hidden)]
-    fn fetch_obstacle(&self, _partition: i32) -> Option<FetchObstacle> {
-        None
-    }
+    fn fetch_obstacle(&self, partition: i32) -> Option<FetchObstacle>;
 
     /// A partition's log start offset as of the last fetch, if known. Does not block.
-    fn known_start(&self, _partition: i32) -> Option<i64> {
-        None
-    }
+    fn known_start(&self, partition: i32) -> Option<i64>;
 
     /// The topic's id as of the last [`poll`](Self::poll), if known. Does not block.
-    fn known_topic_id(&self) -> Option<TopicId> {
-        None
-    }
+    fn known_topic_id(&self) -> Option<TopicId>;
 
     /// The offset below which [`poll`](Self::poll) has no more records to return, if known. It advances over
     /// transaction markers, aborted records and deleted records. Does not block.
-    fn fetch_position(&self, _partition: i32) -> Option<i64> {
-        None
-    }
+    fn fetch_position(&self, partition: i32) -> Option<i64>;
 
     /// Blocking: revokes the assignment through [`AssignmentListener::revoked`], leaves the group and closes the client.
     fn close(self: Box<Self>);

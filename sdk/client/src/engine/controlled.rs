@@ -1,8 +1,9 @@
 //! Implements [`ConsumerControl`] by delegation.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use super::{
+    OwnershipDeadline,
     consumer::{CommittedOffset, ConsumerControl, LogRange, Start, TopicMetadata},
     failure::EngineError,
 };
@@ -56,5 +57,9 @@ impl<T: Controlled> ConsumerControl for T {
         timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
         self.control().offsets_for_times(partitions, timestamp_ms, timeout)
+    }
+
+    fn ownership_deadline(&self, partition: i32) -> Option<Arc<OwnershipDeadline>> {
+        self.control().ownership_deadline(partition)
     }
 }

@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeSet,
     sync::Arc,
-    task::Waker,
+    task::{Poll, Waker},
     time::{Duration, Instant},
 };
 
@@ -15,8 +15,8 @@ use crate::{
         partition::timer::{Timer, jittered},
     },
     engine::{
-        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind,
-        FetchObstacle, OpenError, Records, TopicId, controlled::Controlled,
+        AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, Engine,
+        EngineError, FailureKind, FetchObstacle, OpenError, Records, TopicId, controlled::Controlled,
     },
 };
 
@@ -176,6 +176,10 @@ impl ConsumerClient for ManualAssignConsumer {
 
     fn close(self: Box<Self>) {
         self.client.close();
+    }
+
+    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+        Poll::Ready(Ok(None))
     }
 }
 

@@ -6,8 +6,8 @@ use parking_lot::Mutex;
 use zms_core::metadata::name::ClusterName;
 
 use crate::engine::{
-    AssignmentListener, CommittedOffset, ConsumerControl, EngineError, LogRange, Start, TopicMetadata,
-    prefetch_budget::PrefetchBudget,
+    AssignmentListener, CommittedOffset, ConsumerControl, EngineError, LogRange, OwnershipDeadline, Start,
+    TopicMetadata, prefetch_budget::PrefetchBudget,
 };
 
 /// The offsets for one cluster. The store outlives clients, so a replacement client resumes where the last one stopped.
@@ -100,6 +100,11 @@ impl ConsumerControl for StoreControl<'_> {
         timeout: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
         self.control.offsets_for_times(partitions, timestamp_ms, timeout)
+    }
+
+    fn ownership_deadline(&self, _: i32) -> Option<Arc<OwnershipDeadline>> {
+        // Manually assigned partitions cannot pass to another member.
+        None
     }
 }
 

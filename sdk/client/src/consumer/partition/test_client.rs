@@ -3,13 +3,16 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
+    task::Poll,
     time::Duration,
 };
 
 use parking_lot::{Mutex, MutexGuard};
+use zms_core::consumer::backpressure::PollSize;
 
 use crate::engine::{
-    CommittedOffset, ConsumerClient, ConsumerControl, EngineError, FailureKind, LogRange, Records, Start,
+    AssignmentFaults, CommittedOffset, ConsumerClient, ConsumerControl, EngineError, FailureKind,
+    FetchObstacle, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
 };
 
 /// A broker whose partitions have 100 records each.
@@ -79,6 +82,18 @@ impl ConsumerControl for Client {
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
         unreachable!("no time is a start")
     }
+
+    fn topic_metadata(&self, _: Duration) -> Result<Option<TopicMetadata>, EngineError> {
+        Ok(None)
+    }
+
+    fn truncation(&self, _: i32, _: i64, _: Duration) -> Result<Option<i64>, EngineError> {
+        Ok(None)
+    }
+
+    fn ownership_deadline(&self, _: i32) -> Option<Arc<OwnershipDeadline>> {
+        None
+    }
 }
 
 impl ConsumerClient for Client {
@@ -107,6 +122,45 @@ impl ConsumerClient for Client {
         Ok(self.broker().partitions)
     }
     fn close(self: Box<Self>) {}
+
+    fn poll_evenly(
+        &mut self,
+        timeout: Duration,
+        size: PollSize,
+        into: &mut Vec<Records>,
+    ) -> Result<(), EngineError> {
+        self.poll(timeout, size.each, into)
+    }
+
+    fn report_workers(&mut self, _: usize, _: &[Vec<i32>]) {}
+
+    fn refresh_partitions(&mut self, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+        Poll::Ready(Ok(None))
+    }
+
+    fn known_end(&self, _: i32) -> Option<i64> {
+        None
+    }
+
+    fn fetch_obstacle(&self, _: i32) -> Option<FetchObstacle> {
+        None
+    }
+
+    fn known_start(&self, _: i32) -> Option<i64> {
+        None
+    }
+
+    fn known_topic_id(&self) -> Option<TopicId> {
+        None
+    }
+
+    fn fetch_position(&self, _: i32) -> Option<i64> {
+        None
+    }
 }
 
 fn failure(kind: FailureKind) -> Result<(), EngineError> {

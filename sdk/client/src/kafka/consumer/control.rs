@@ -139,4 +139,8 @@ impl ConsumerControl for Control<'_> {
     fn ownership_deadline(&self, _partition: i32) -> Option<Arc<OwnershipDeadline>> {
         self.context.session.as_ref().map(|session| Arc::clone(&session.deadline))
     }
+
+    fn truncation(&self, _: i32, _: i64, _: Duration) -> Result<Option<i64>, EngineError> {
+        Ok(None)
+    }
 }

@@ -20,11 +20,12 @@ use std::{
     cell::RefCell,
     collections::BTreeMap,
     sync::Arc,
-    task::Waker,
+    task::{Poll, Waker},
     time::{Duration, Instant},
 };
 
 use tokio::{sync::oneshot, task::JoinHandle};
+use zms_core::consumer::backpressure::PollSize;
 
 use self::{
     lease::{Lease, Stage},
@@ -35,8 +36,9 @@ use self::{
 use super::{RocketMqEngine, broker::Pull, error::failure, io_thread::IoThread};
 use crate::{
     engine::{
-        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
-        Membership, OpenError, Records, prefetch_budget::PrefetchAccount,
+        AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError,
+        FailureKind, FetchObstacle, Membership, OpenError, Records, TopicId,
+        prefetch_budget::PrefetchAccount,
     },
     util::timeout::bounded,
 };
@@ -261,6 +263,30 @@ impl ConsumerClient for RocketMqConsumer {
             // The locks expire by themselves otherwise.
             let _ = self.io.wait(LEAVE_TIMEOUT, async { Ok(membership.await) });
         }
+    }
+
+    fn poll_evenly(
+        &mut self,
+        timeout: Duration,
+        size: PollSize,
+        into: &mut Vec<Records>,
+    ) -> Result<(), EngineError> {
+        // The client has no limit for each partition, so the total keeps to it.
+        self.poll(timeout, size.each, into)
+    }
+
+    fn report_workers(&mut self, _: usize, _: &[Vec<i32>]) {}
+
+    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+        Poll::Ready(Ok(None))
+    }
+
+    fn fetch_obstacle(&self, _: i32) -> Option<FetchObstacle> {
+        None
+    }
+
+    fn known_topic_id(&self) -> Option<TopicId> {
+        None
     }
 }
 
