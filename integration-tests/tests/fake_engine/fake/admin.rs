@@ -2,9 +2,13 @@
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
-use zms_core::metadata::name::{GroupName, TopicName};
+use zms_core::{
+    metadata::name::{GroupName, TopicName},
+    migration::TopicAccess,
+};
 use zms_sdk::spi::{
-    ClusterAdmin, CommittedOffset, ConsumerControl, EngineError, LogRange, NewTopic, TopicInfo,
+    BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, ConsumerControl, EngineError,
+    GroupDescription, GroupMember, LogRange, NewTopic, TopicInfo,
 };
 
 use super::control::FakeControl;
@@ -81,5 +85,50 @@ impl ClusterAdmin for FakeAdmin {
         _: Duration,
     ) -> Result<(), EngineError> {
         unreachable!("members commit for themselves")
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
+    fn broker_settings(&self, _: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
+        Ok(Vec::new())
+    }
+
+    fn access(&self, _: &TopicName, _: Duration) -> Result<TopicAccess, EngineError> {
+        Ok(TopicAccess::Untold)
+    }
+
+    fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {
+        let ends = |topic| Ok(self.log_ranges(topic, timeout)?.iter().map(|log| log.high).collect());
+        topics.iter().map(ends).collect()
+    }
+
+    fn describe_group(&self, _: &GroupName, _: Duration) -> Result<Option<GroupDescription>, EngineError> {
+        Ok(None)
+    }
+
+    fn members(&self, _: &GroupName, _: &TopicName, _: Duration) -> Result<Vec<GroupMember>, EngineError> {
+        Ok(Vec::new())
+    }
+
+    fn create_group(&self, _: &GroupName, _: &TopicName, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn brokers_without_group(&self, _: &GroupName, _: Duration) -> Result<Vec<String>, EngineError> {
+        Ok(Vec::new())
+    }
+
+    fn try_offset_reads(&self, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn try_delivery_reads(&self, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn forget_broker(&self, _: &str, _: Duration) -> Result<Option<Vec<String>>, EngineError> {
+        Ok(None)
     }
 }

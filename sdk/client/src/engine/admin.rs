@@ -28,9 +28,7 @@ pub struct TopicInfo {
 /// An admin client for one cluster. Every call blocks for up to its timeout.
 pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     /// Returns the features of the brokers. Does not block.
-    fn capabilities(&self) -> Capabilities {
-        Capabilities::default()
-    }
+    fn capabilities(&self) -> Capabilities;
 
     /// Returns the cluster id that the brokers last reported. Open a new client to learn which cluster is at the address
     /// now.
@@ -65,9 +63,7 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// [`EngineError`] if every broker denies the request or fails to respond.
-    fn broker_settings(&self, _timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
-        Ok(Vec::new())
-    }
+    fn broker_settings(&self, timeout: Duration) -> Result<Vec<BrokerSettings>, EngineError>;
 
     /// Returns the Read and Write ACLs of a topic, which need not exist, or [`TopicAccess::Untold`] if the engine does not
     /// support this.
@@ -75,9 +71,7 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     /// # Errors
     /// [`EngineError`] if no broker responds, or with [`FailureKind::Denied`](super::FailureKind::Denied) if this client
     /// may not list ACLs.
-    fn access(&self, _topic: &TopicName, _timeout: Duration) -> Result<TopicAccess, EngineError> {
-        Ok(TopicAccess::Untold)
-    }
+    fn access(&self, topic: &TopicName, timeout: Duration) -> Result<TopicAccess, EngineError>;
 
     /// Returns the log start offset and high watermark of each partition.
     ///
@@ -88,10 +82,7 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     /// Returns the high watermarks of each topic's partitions, in the order of `topics`.
     ///
     /// An engine may batch the topics. `timeout` applies to each request.
-    fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {
-        let ends = |topic| Ok(self.log_ranges(topic, timeout)?.iter().map(|log| log.high).collect());
-        topics.iter().map(ends).collect()
-    }
+    fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>>;
 
     /// Returns a group's committed offsets on a topic, without joining the group.
     ///
@@ -134,12 +125,10 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     /// [`EngineError`] if no broker responds.
     fn has_messages(
         &self,
-        _topic: &TopicName,
-        (_partition, _offsets): (i32, Range<i64>),
-        _timeout: Duration,
-    ) -> Result<bool, EngineError> {
-        Ok(true)
-    }
+        topic: &TopicName,
+        range: (i32, Range<i64>),
+        timeout: Duration,
+    ) -> Result<bool, EngineError>;
 
     /// The assignor and the members of a group; `None` if the engine does not support this.
     ///
@@ -147,11 +136,9 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     /// [`EngineError`] if the coordinator denies the request or does not respond in time.
     fn describe_group(
         &self,
-        _group: &GroupName,
-        _timeout: Duration,
-    ) -> Result<Option<GroupDescription>, EngineError> {
-        Ok(None)
-    }
+        group: &GroupName,
+        timeout: Duration,
+    ) -> Result<Option<GroupDescription>, EngineError>;
 
     /// Returns the members of a group with their partitions of `topic`. Empty if the engine does not support this.
     ///
@@ -161,53 +148,38 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     /// [`EngineError`] if no broker responds.
     fn members(
         &self,
-        _group: &GroupName,
-        _topic: &TopicName,
-        _timeout: Duration,
-    ) -> Result<Vec<GroupMember>, EngineError> {
-        Ok(Vec::new())
-    }
+        group: &GroupName,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<Vec<GroupMember>, EngineError>;
 
     /// Creates a group on the brokers that lack it, if the engine's groups must exist before their members.
     #[doc(hidden)]
     fn create_group(
         &self,
-        _group: &GroupName,
-        _topic: &TopicName,
-        _timeout: Duration,
-    ) -> Result<(), EngineError> {
-        Ok(())
-    }
+        group: &GroupName,
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<(), EngineError>;
 
     /// Returns the brokers that lack a group and would not create it on demand.
     #[doc(hidden)]
-    fn brokers_without_group(
-        &self,
-        _group: &GroupName,
-        _timeout: Duration,
-    ) -> Result<Vec<String>, EngineError> {
-        Ok(Vec::new())
-    }
+    fn brokers_without_group(&self, group: &GroupName, timeout: Duration)
+    -> Result<Vec<String>, EngineError>;
 
     /// Sends the requests for log ranges, committed offsets and members without a topic, if they can fail for
     /// other causes than the description of a topic or a group.
     #[doc(hidden)]
-    fn try_offset_reads(&self, _timeout: Duration) -> Result<(), EngineError> {
-        Ok(())
-    }
+    fn try_offset_reads(&self, timeout: Duration) -> Result<(), EngineError>;
 
     /// Sends the requests for the delayed messages that a migration from this cluster would wait for.
     #[doc(hidden)]
-    fn try_delivery_reads(&self, _timeout: Duration) -> Result<(), EngineError> {
-        Ok(())
-    }
+    fn try_delivery_reads(&self, timeout: Duration) -> Result<(), EngineError>;
 
     /// Removes the partitions of a broker that is gone for good, and returns the topics that had some.
     /// Returns `None` if the brokers keep track of partitions themselves.
     #[doc(hidden)]
-    fn forget_broker(&self, _broker: &str, _timeout: Duration) -> Result<Option<Vec<String>>, EngineError> {
-        Ok(None)
-    }
+    fn forget_broker(&self, broker: &str, timeout: Duration) -> Result<Option<Vec<String>>, EngineError>;
 }
 
 /// A member of a consumer group, as the coordinator reports it.

@@ -15,9 +15,7 @@ pub trait Inspector {
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError>;
 
     /// Returns whether the brokers write the topic of this name themselves.
-    fn is_internal(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError> {
-        Ok(self.topics(timeout)?.internal.contains(topic.as_str()))
-    }
+    fn is_internal(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError>;
 
     /// Lists the cluster's groups.
     fn groups(&self, timeout: Duration) -> Result<Listing, EngineError>;
@@ -41,17 +39,13 @@ pub trait Inspector {
     fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError>;
 
     /// Returns the id of an existing topic, if the brokers give topics one.
-    fn topic_id(&self, _topic: &TopicName, _timeout: Duration) -> Result<Option<String>, EngineError> {
-        Ok(None)
-    }
+    fn topic_id(&self, topic: &TopicName, timeout: Duration) -> Result<Option<String>, EngineError>;
 
     /// Returns the replicas of each partition.
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError>;
 
     /// Returns the id or name of the broker that leads each partition. A partition without a leader is absent.
-    fn leaders(&self, _topic: &TopicName, _timeout: Duration) -> Result<BTreeMap<i32, String>, EngineError> {
-        Ok(BTreeMap::new())
-    }
+    fn leaders(&self, topic: &TopicName, timeout: Duration) -> Result<BTreeMap<i32, String>, EngineError>;
 
     /// Returns `true` only if no leader holds a record at or above these high watermarks, replicated or not.
     fn is_replicated(

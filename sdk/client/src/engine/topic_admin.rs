@@ -34,9 +34,7 @@ pub trait TopicAdmin {
     ) -> Result<(), EngineError>;
 
     /// Returns why deleting a topic would affect another cluster, if it would.
-    fn shared_with(&self, _topic: &TopicName, _timeout: Duration) -> Result<Option<String>, EngineError> {
-        Ok(None)
-    }
+    fn shared_with(&self, topic: &TopicName, timeout: Duration) -> Result<Option<String>, EngineError>;
 
     /// Deletes a topic with its records and committed offsets. Brokers may still report it for a moment.
     fn delete_topic(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;

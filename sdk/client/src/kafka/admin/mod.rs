@@ -55,8 +55,8 @@ use super::{
     tokens::{TokenCache, needs_token},
 };
 use crate::engine::{
-    BrokerSettings, ClusterAdmin, CommittedOffset, EngineError, FailureKind, GroupDescription, GroupMember,
-    LogRange, NewTopic, OpenError, TopicInfo,
+    BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, EngineError, FailureKind, GroupDescription,
+    GroupMember, LogRange, NewTopic, OpenError, TopicInfo,
 };
 
 /// The topic that a request for the brokers alone has to name. It need not exist.
@@ -441,6 +441,30 @@ impl ClusterAdmin for KafkaAdmin {
         self.group_request(timeout, |client, left| {
             ffi::describe_group(client, group.as_str(), Some(topic.as_str()), left)
         })
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
+    fn create_group(&self, _: &GroupName, _: &TopicName, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn brokers_without_group(&self, _: &GroupName, _: Duration) -> Result<Vec<String>, EngineError> {
+        Ok(Vec::new())
+    }
+
+    fn try_offset_reads(&self, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn try_delivery_reads(&self, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn forget_broker(&self, _: &str, _: Duration) -> Result<Option<Vec<String>>, EngineError> {
+        Ok(None)
     }
 }
 

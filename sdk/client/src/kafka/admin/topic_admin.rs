@@ -123,4 +123,8 @@ impl TopicAdmin for KafkaAdmin {
         self.await_existence(topic, false, timeout);
         Ok(())
     }
+
+    fn shared_with(&self, _: &TopicName, _: Duration) -> Result<Option<String>, EngineError> {
+        Ok(None)
+    }
 }

@@ -276,4 +276,8 @@ impl Inspector for RocketMqAdmin {
     fn shared_principal(&self) -> Option<String> {
         None
     }
+
+    fn topic_id(&self, _: &TopicName, _: Duration) -> Result<Option<String>, EngineError> {
+        Ok(None)
+    }
 }

@@ -22,9 +22,12 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zms_core::metadata::{
-    ClusterSpec,
-    name::{GroupName, TopicName},
+use zms_core::{
+    metadata::{
+        ClusterSpec,
+        name::{GroupName, TopicName},
+    },
+    migration::TopicAccess,
 };
 
 use super::{
@@ -32,8 +35,8 @@ use super::{
     io_thread::IoThread, layout_store::Reliance, names,
 };
 use crate::engine::{
-    BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange,
-    NewTopic, OpenError, TopicInfo,
+    BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, EngineError, GroupDescription, GroupMember,
+    LogRange, NewTopic, OpenError, TopicInfo,
 };
 
 /// By broker.
@@ -209,6 +212,14 @@ impl ClusterAdmin for RocketMqAdmin {
 
     fn forget_broker(&self, broker: &str, timeout: Duration) -> Result<Option<Vec<String>>, EngineError> {
         self.io.wait(timeout, self.remove_from_layouts(broker)).map(Some)
+    }
+
+    fn access(&self, _: &TopicName, _: Duration) -> Result<TopicAccess, EngineError> {
+        Ok(TopicAccess::Untold)
+    }
+
+    fn describe_group(&self, _: &GroupName, _: Duration) -> Result<Option<GroupDescription>, EngineError> {
+        Ok(None)
     }
 }
 

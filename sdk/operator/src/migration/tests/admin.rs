@@ -1,10 +1,13 @@
 //! The admin API of the in-memory clusters. It reports only group members, which verification needs.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
+
+use zms_core::migration::TopicAccess;
 
 use super::{brokers::Cluster, *};
 use crate::engine::{
-    ClusterAdmin, CommittedOffset, EngineError, FailureKind, GroupMember, LogRange, NewTopic, TopicInfo,
+    BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, EngineError, FailureKind, GroupDescription,
+    GroupMember, LogRange, NewTopic, TopicInfo,
 };
 
 type Response<T> = Result<T, EngineError>;
@@ -59,6 +62,51 @@ impl ClusterAdmin for Cluster {
         _: Duration,
     ) -> Response<()> {
         no_response()
+    }
+
+    fn capabilities(&self) -> Capabilities {
+        Capabilities::default()
+    }
+
+    fn broker_settings(&self, _: Duration) -> Result<Vec<BrokerSettings>, EngineError> {
+        Ok(Vec::new())
+    }
+
+    fn access(&self, _: &TopicName, _: Duration) -> Result<TopicAccess, EngineError> {
+        Ok(TopicAccess::Untold)
+    }
+
+    fn end_offsets(&self, topics: &[TopicName], timeout: Duration) -> Vec<Result<Vec<i64>, EngineError>> {
+        let ends = |topic| Ok(self.log_ranges(topic, timeout)?.iter().map(|log| log.high).collect());
+        topics.iter().map(ends).collect()
+    }
+
+    fn has_messages(&self, _: &TopicName, _: (i32, Range<i64>), _: Duration) -> Result<bool, EngineError> {
+        Ok(true)
+    }
+
+    fn describe_group(&self, _: &GroupName, _: Duration) -> Result<Option<GroupDescription>, EngineError> {
+        Ok(None)
+    }
+
+    fn create_group(&self, _: &GroupName, _: &TopicName, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn brokers_without_group(&self, _: &GroupName, _: Duration) -> Result<Vec<String>, EngineError> {
+        Ok(Vec::new())
+    }
+
+    fn try_offset_reads(&self, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn try_delivery_reads(&self, _: Duration) -> Result<(), EngineError> {
+        Ok(())
+    }
+
+    fn forget_broker(&self, _: &str, _: Duration) -> Result<Option<Vec<String>>, EngineError> {
+        Ok(None)
     }
 }
 
