@@ -6,18 +6,24 @@ use parking_lot::Mutex;
 use zms_core::{
     metadata::{
         ClusterSpec,
-        name::{ClusterName, TopicName},
+        name::{ClusterName, GroupName, TopicName},
     },
     migration::{
-        BrokerAction, BrokerQuery, BrokerResponse, CoordinatorConfig, GroupMembers, TopicAccess, TopicFacts,
-        WriteState,
+        BrokerAction, BrokerQuery, BrokerResponse, CoordinatorConfig, FenceQuery, FenceSupport, GroupMembers,
+        TopicAccess, TopicFacts, WriteFence, WriteState,
     },
 };
 
 use crate::{
     engine::{
-        ClusterAdmin, Engine, EngineError, FailureKind, OpenError,
-        migration::{HistoryCopier, MigrationClient, MigrationEngine, start_commits},
+        ClusterAdmin, Engine, EngineError, FailureKind, NewTopic, OpenError,
+        inspect::Inspector,
+        migration::{
+            BrokerVersion, HistoryCopier, MigrationClient, MigrationEngine, TopicConfig, start_commits,
+        },
+        placeholder_member::StandbyMember,
+        survey::{Survey, WatchedTopics},
+        topic_admin::TopicAdmin,
     },
     kafka::KafkaEngine,
     registry::port::SharedRegistry,
@@ -135,5 +141,97 @@ impl MigrationClient for SandboxCluster {
             }
         }
         Ok(())
+    }
+
+    fn inspector(&self) -> Option<&dyn Inspector> {
+        None
+    }
+
+    fn topic_admin(&self) -> Option<&dyn TopicAdmin> {
+        None
+    }
+
+    fn serve_dry_run(&self) {}
+
+    fn join_standby(
+        &self,
+        _: &TopicName,
+        _: &GroupName,
+        _: Duration,
+    ) -> Result<Option<Box<dyn StandbyMember>>, EngineError> {
+        Ok(None)
+    }
+
+    fn admin(&self) -> Option<&dyn ClusterAdmin> {
+        None
+    }
+
+    fn topic_config(&self, _: &TopicName, _: Duration) -> Result<Option<TopicConfig>, EngineError> {
+        Ok(None)
+    }
+
+    fn survey(&self, _: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError> {
+        Ok(self.ping(timeout)?.map(|()| Survey::default()))
+    }
+
+    fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
+        Ok(self.broker_count(timeout)?.map(drop))
+    }
+
+    fn broker_count(&self, _: Duration) -> Result<Option<usize>, EngineError> {
+        Ok(None)
+    }
+
+    fn create_topic(&self, _: &NewTopic, _: bool, _: Duration) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    fn add_partitions(
+        &self,
+        _: &TopicName,
+        _: usize,
+        _: bool,
+        _: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    fn broker_version(&self, _: &TopicName, _: Duration) -> Result<Option<BrokerVersion>, EngineError> {
+        Ok(None)
+    }
+
+    fn fence_support(
+        &self,
+        _: &TopicName,
+        _: &FenceQuery,
+        _: Duration,
+    ) -> Result<Option<FenceSupport>, EngineError> {
+        Ok(None)
+    }
+
+    fn fence_state(
+        &self,
+        _: &TopicName,
+        _: &WriteFence,
+        _: Duration,
+    ) -> Result<Option<WriteState>, EngineError> {
+        Ok(None)
+    }
+
+    fn set_fence(&self, _: &TopicName, _: &WriteFence, _: Duration) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    fn remove_fence(&self, _: &TopicName, _: &WriteFence, _: Duration) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    fn validate_fence_removal(
+        &self,
+        _: &TopicName,
+        _: &WriteFence,
+        _: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
     }
 }

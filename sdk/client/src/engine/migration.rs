@@ -93,30 +93,24 @@ pub trait MigrationEngine: Send + Sync + fmt::Debug + 'static {
 pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// Returns the queries of the preflight checks. Without them, those checks report that their facts are unknown.
     #[doc(hidden)]
-    fn inspector(&self) -> Option<&dyn super::inspect::Inspector> {
-        None
-    }
+    fn inspector(&self) -> Option<&dyn super::inspect::Inspector>;
 
     /// Returns the requests that pools and the commands that alter or delete a topic need.
     #[doc(hidden)]
-    fn topic_admin(&self) -> Option<&dyn super::topic_admin::TopicAdmin> {
-        None
-    }
+    fn topic_admin(&self) -> Option<&dyn super::topic_admin::TopicAdmin>;
 
     /// Tells the client that it serves a single dry run, so that it may read each topic's metadata only once.
     #[doc(hidden)]
-    fn serve_dry_run(&self) {}
+    fn serve_dry_run(&self);
 
     /// Joins an empty group and stays until another member joins; `None` if the engine does not offer this.
     #[doc(hidden)]
     fn join_standby(
         &self,
-        _topic: &TopicName,
-        _group: &GroupName,
-        _timeout: Duration,
-    ) -> Result<Option<Box<dyn super::placeholder_member::StandbyMember>>, EngineError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        group: &GroupName,
+        timeout: Duration,
+    ) -> Result<Option<Box<dyn super::placeholder_member::StandbyMember>>, EngineError>;
 
     /// Runs a query about a topic.
     ///
@@ -131,45 +125,31 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
 
     /// Returns the cluster's admin client, if the engine has one that reports group members. Without it, the consumers
     /// of a migrated topic are not verified.
-    fn admin(&self) -> Option<&dyn ClusterAdmin> {
-        None
-    }
+    fn admin(&self) -> Option<&dyn ClusterAdmin>;
 
     /// Reads a topic's replication factor and settings; `None` if the engine does not offer this.
     ///
     /// # Errors
     /// [`EngineError`] when the topic does not exist or cannot be described.
-    fn topic_config(
-        &self,
-        _topic: &TopicName,
-        _timeout: Duration,
-    ) -> Result<Option<TopicConfig>, EngineError> {
-        Ok(None)
-    }
+    fn topic_config(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicConfig>, EngineError>;
 
     /// Finds out which brokers respond, and whether they accept the writes of `topics`. `timeout` limits the
     /// wait for the first response. By default it only [pings](Self::ping) the cluster.
     #[doc(hidden)]
-    fn survey(&self, _topics: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError> {
-        Ok(self.ping(timeout)?.map(|()| Survey::default()))
-    }
+    fn survey(&self, topics: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError>;
 
     /// Sends a cheap request to any broker; `None` if the engine does not offer this. A failover controller
     /// calls it twice a second. By default it counts the brokers.
     ///
     /// # Errors
     /// [`EngineError`] when no broker responds.
-    fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
-        Ok(self.broker_count(timeout)?.map(drop))
-    }
+    fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError>;
 
     /// Counts the live brokers; `None` if the engine does not offer this.
     ///
     /// # Errors
     /// [`EngineError`] when no broker responds.
-    fn broker_count(&self, _timeout: Duration) -> Result<Option<usize>, EngineError> {
-        Ok(None)
-    }
+    fn broker_count(&self, timeout: Duration) -> Result<Option<usize>, EngineError>;
 
     /// Creates a topic unless it exists, or only validates the request; `None` if the engine does not offer this.
     ///
@@ -177,12 +157,10 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// [`EngineError`], of kind `Rejected` when the cluster does not accept the topic's settings.
     fn create_topic(
         &self,
-        _topic: &NewTopic,
-        _validate_only: bool,
-        _timeout: Duration,
-    ) -> Result<Option<()>, EngineError> {
-        Ok(None)
-    }
+        topic: &NewTopic,
+        validate_only: bool,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError>;
 
     /// Raises a topic's partition count to `total` unless it has that many, or only validates the request; `None` if the
     /// engine does not offer this.
@@ -191,13 +169,11 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// [`EngineError`], of kind `Denied` or `Rejected` when the request has had no effect.
     fn add_partitions(
         &self,
-        _topic: &TopicName,
-        _total: usize,
-        _validate_only: bool,
-        _timeout: Duration,
-    ) -> Result<Option<()>, EngineError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        total: usize,
+        validate_only: bool,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError>;
 
     /// Returns the version of the oldest live broker, or `None` if the engine has no such versions.
     ///
@@ -205,11 +181,9 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] when the brokers do not respond.
     fn broker_version(
         &self,
-        _topic: &TopicName,
-        _timeout: Duration,
-    ) -> Result<Option<BrokerVersion>, EngineError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        timeout: Duration,
+    ) -> Result<Option<BrokerVersion>, EngineError>;
 
     /// Returns the write fences that the cluster permits, without changing anything.
     ///
@@ -220,12 +194,10 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] when the brokers do not respond.
     fn fence_support(
         &self,
-        _topic: &TopicName,
-        _query: &FenceQuery,
-        _timeout: Duration,
-    ) -> Result<Option<FenceSupport>, EngineError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        query: &FenceQuery,
+        timeout: Duration,
+    ) -> Result<Option<FenceSupport>, EngineError>;
 
     /// Returns whether the leaders enforce `fence`.
     ///
@@ -233,12 +205,10 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] when a leader does not respond.
     fn fence_state(
         &self,
-        _topic: &TopicName,
-        _fence: &WriteFence,
-        _timeout: Duration,
-    ) -> Result<Option<WriteState>, EngineError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<WriteState>, EngineError>;
 
     /// Sets `fence`, and waits until every leader enforces it. Idempotent.
     ///
@@ -246,12 +216,10 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] when that fails, which may leave part of the fence in place.
     fn set_fence(
         &self,
-        _topic: &TopicName,
-        _fence: &WriteFence,
-        _timeout: Duration,
-    ) -> Result<Option<()>, EngineError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError>;
 
     /// Removes `fence`, and waits until no leader enforces it. Idempotent.
     ///
@@ -259,12 +227,10 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] when that fails, which may leave part of the fence in place.
     fn remove_fence(
         &self,
-        _topic: &TopicName,
-        _fence: &WriteFence,
-        _timeout: Duration,
-    ) -> Result<Option<()>, EngineError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError>;
 
     /// Checks that the brokers would permit the removal of `fence`.
     ///
@@ -272,12 +238,10 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] when they would not.
     fn validate_fence_removal(
         &self,
-        _topic: &TopicName,
-        _fence: &WriteFence,
-        _timeout: Duration,
-    ) -> Result<Option<()>, EngineError> {
-        Ok(None)
-    }
+        topic: &TopicName,
+        fence: &WriteFence,
+        timeout: Duration,
+    ) -> Result<Option<()>, EngineError>;
 
     /// Applies an action to a topic.
     ///

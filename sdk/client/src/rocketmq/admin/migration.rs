@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zms_core::{
-    metadata::name::TopicName,
+    metadata::name::{GroupName, TopicName},
     migration::{
         BrokerAction, BrokerQuery, BrokerResponse, Commit, FenceQuery, FenceSupport, GroupMembers,
         PartitionEnds, PendingDeliveries, TopicAccess, TopicFacts, WriteFence, WriteState,
@@ -15,7 +15,8 @@ use crate::{
     engine::{
         ClusterAdmin, EngineError, FailureKind, LogRange, NewTopic,
         inspect::Inspector,
-        migration::{MigrationClient, TopicConfig},
+        migration::{BrokerVersion, MigrationClient, TopicConfig},
+        placeholder_member::StandbyMember,
         survey::{Survey, WatchedTopics},
         topic_admin::TopicAdmin,
     },
@@ -235,5 +236,29 @@ impl MigrationClient for RocketMqAdmin {
                 self.commit_for_empty_group(group, topic, &offsets, Direction::Forward, timeout)
             }
         }
+    }
+
+    fn serve_dry_run(&self) {}
+
+    fn join_standby(
+        &self,
+        _: &TopicName,
+        _: &GroupName,
+        _: Duration,
+    ) -> Result<Option<Box<dyn StandbyMember>>, EngineError> {
+        Ok(None)
+    }
+
+    fn broker_version(&self, _: &TopicName, _: Duration) -> Result<Option<BrokerVersion>, EngineError> {
+        Ok(None)
+    }
+
+    fn validate_fence_removal(
+        &self,
+        _: &TopicName,
+        _: &WriteFence,
+        _: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
     }
 }

@@ -9,8 +9,8 @@ use parking_lot::Mutex;
 use zms_core::{
     metadata::ClusterSpec,
     migration::{
-        Acl, BrokerAction, BrokerResponse, Commit, GroupMembers, PartitionEnds, TopicAccess, TopicFacts,
-        WriteState,
+        Acl, BrokerAction, BrokerResponse, Commit, FenceQuery, FenceSupport, GroupMembers, PartitionEnds,
+        TopicAccess, TopicFacts, WriteFence, WriteState,
     },
 };
 
@@ -21,8 +21,12 @@ use super::{
 };
 use crate::{
     engine::{
-        ClusterAdmin, EngineError, OpenError,
-        migration::{HistoryCopier, MigrationClient, MigrationEngine},
+        ClusterAdmin, EngineError, NewTopic, OpenError,
+        inspect::Inspector,
+        migration::{BrokerVersion, HistoryCopier, MigrationClient, MigrationEngine, TopicConfig},
+        placeholder_member::StandbyMember,
+        survey::{Survey, WatchedTopics},
+        topic_admin::TopicAdmin,
     },
     registry::port::SharedRegistry,
 };
@@ -183,5 +187,89 @@ impl MigrationClient for Cluster {
             }
         }
         Ok(())
+    }
+
+    fn inspector(&self) -> Option<&dyn Inspector> {
+        None
+    }
+
+    fn topic_admin(&self) -> Option<&dyn TopicAdmin> {
+        None
+    }
+
+    fn serve_dry_run(&self) {}
+
+    fn join_standby(
+        &self,
+        _: &TopicName,
+        _: &GroupName,
+        _: Duration,
+    ) -> Result<Option<Box<dyn StandbyMember>>, EngineError> {
+        Ok(None)
+    }
+
+    fn topic_config(&self, _: &TopicName, _: Duration) -> Result<Option<TopicConfig>, EngineError> {
+        Ok(None)
+    }
+
+    fn survey(&self, _: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError> {
+        Ok(self.ping(timeout)?.map(|()| Survey::default()))
+    }
+
+    fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
+        Ok(self.broker_count(timeout)?.map(drop))
+    }
+
+    fn create_topic(&self, _: &NewTopic, _: bool, _: Duration) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    fn add_partitions(
+        &self,
+        _: &TopicName,
+        _: usize,
+        _: bool,
+        _: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    fn broker_version(&self, _: &TopicName, _: Duration) -> Result<Option<BrokerVersion>, EngineError> {
+        Ok(None)
+    }
+
+    fn fence_support(
+        &self,
+        _: &TopicName,
+        _: &FenceQuery,
+        _: Duration,
+    ) -> Result<Option<FenceSupport>, EngineError> {
+        Ok(None)
+    }
+
+    fn fence_state(
+        &self,
+        _: &TopicName,
+        _: &WriteFence,
+        _: Duration,
+    ) -> Result<Option<WriteState>, EngineError> {
+        Ok(None)
+    }
+
+    fn set_fence(&self, _: &TopicName, _: &WriteFence, _: Duration) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    fn remove_fence(&self, _: &TopicName, _: &WriteFence, _: Duration) -> Result<Option<()>, EngineError> {
+        Ok(None)
+    }
+
+    fn validate_fence_removal(
+        &self,
+        _: &TopicName,
+        _: &WriteFence,
+        _: Duration,
+    ) -> Result<Option<()>, EngineError> {
+        Ok(None)
     }
 }
