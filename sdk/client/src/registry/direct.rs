@@ -12,7 +12,10 @@ use zms_core::metadata::{
 
 use super::{
     memory::MemoryRegistry,
-    port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session},
+    port::{
+        AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
+        SharedRegistry,
+    },
 };
 
 /// A registry in memory that has one cluster, and every topic on it.
@@ -124,5 +127,59 @@ impl Registry for DirectRegistry {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         self.store.close()
+    }
+
+    fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.store.create_like(path, model)
+    }
+
+    fn restrict_like<'a>(
+        &'a self,
+        path: &'a str,
+        model: &'a str,
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.store.restrict_like(path, model)
+    }
+
+    fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>> {
+        self.store.created_at_ms(path)
+    }
+
+    fn children_changed<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        self.store.children_changed(path)
+    }
+
+    fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {
+        self.store.has_had_children(path)
+    }
+
+    fn anonymous_rights<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<AnonymousRights>, RegistryError>> {
+        self.store.anonymous_rights(path)
+    }
+
+    fn grant_anonymous<'a>(
+        &'a self,
+        path: &'a str,
+        rights: &'a [Right],
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.store.grant_anonymous(path, rights)
+    }
+
+    fn let_services_write<'a>(
+        &'a self,
+        path: &'a str,
+        may_write: bool,
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.store.let_services_write(path, may_write)
+    }
+
+    fn cached(&self) -> Option<SharedRegistry> {
+        None
     }
 }

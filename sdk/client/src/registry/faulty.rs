@@ -15,7 +15,10 @@ use zms_core::metadata::ChangeId;
 
 use super::{
     MemoryRegistry,
-    port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session},
+    port::{
+        AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
+        SharedRegistry,
+    },
 };
 
 /// A registry wrapper that records calls and injects faults.
@@ -237,5 +240,59 @@ impl Registry for FaultyRegistry {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         self.inner.close()
+    }
+
+    fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.inner.create_like(path, model)
+    }
+
+    fn restrict_like<'a>(
+        &'a self,
+        path: &'a str,
+        model: &'a str,
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.inner.restrict_like(path, model)
+    }
+
+    fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>> {
+        self.inner.created_at_ms(path)
+    }
+
+    fn children_changed<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        self.inner.children_changed(path)
+    }
+
+    fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {
+        self.inner.has_had_children(path)
+    }
+
+    fn anonymous_rights<'a>(
+        &'a self,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<AnonymousRights>, RegistryError>> {
+        self.inner.anonymous_rights(path)
+    }
+
+    fn grant_anonymous<'a>(
+        &'a self,
+        path: &'a str,
+        rights: &'a [Right],
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.inner.grant_anonymous(path, rights)
+    }
+
+    fn let_services_write<'a>(
+        &'a self,
+        path: &'a str,
+        may_write: bool,
+    ) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.inner.let_services_write(path, may_write)
+    }
+
+    fn cached(&self) -> Option<SharedRegistry> {
+        None
     }
 }

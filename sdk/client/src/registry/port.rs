@@ -187,36 +187,21 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
 
     /// Creates an empty persistent node with the ACL of the node at `model`. If `model` does not exist, and in the
     /// default implementation, it behaves like [`create`](Self::create).
-    fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
-        let _ = model;
-        self.create(path, Bytes::new())
-    }
+    fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>>;
 
     /// Gives a node the ACL that [`create_like`](Self::create_like) would, if its own grants more access to its data.
     /// Does nothing if the node is missing, and by default.
-    fn restrict_like<'a>(
-        &'a self,
-        path: &'a str,
-        model: &'a str,
-    ) -> BoxFuture<'a, Result<(), RegistryError>> {
-        let _ = (path, model);
-        Box::pin(async { Ok(()) })
-    }
+    fn restrict_like<'a>(&'a self, path: &'a str, model: &'a str)
+    -> BoxFuture<'a, Result<(), RegistryError>>;
 
     /// Returns the change that created a node; `None` if the node is missing or, by default, the store cannot tell.
     /// Without it, an entry that ZMS's console deletes and creates again inherits the settings of the deleted one.
-    fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
-        let _ = path;
-        Box::pin(async { Ok(None) })
-    }
+    fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>>;
 
     /// Returns when a node was created, in Unix milliseconds by the store's clock; by default `None`, for a
     /// store that cannot tell.
     #[doc(hidden)]
-    fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>> {
-        let _ = path;
-        Box::pin(async { Ok(None) })
-    }
+    fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>>;
 
     /// Returns the last change that created or deleted one of a node's children, or else the node itself; by
     /// default `None`, for a store that cannot tell.
@@ -224,17 +209,11 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
     fn children_changed<'a>(
         &'a self,
         path: &'a str,
-    ) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
-        let _ = path;
-        Box::pin(async { Ok(None) })
-    }
+    ) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>>;
 
     /// Returns whether a node has ever had a child; by default `false`, for a store that cannot tell.
     #[doc(hidden)]
-    fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {
-        let _ = path;
-        Box::pin(async { Ok(false) })
-    }
+    fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>>;
 
     /// Replaces a node's data if it has the given `version`, and returns the new version.
     fn set<'a>(
@@ -262,37 +241,29 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
     /// Returns the rights of clients without credentials on a node; `None` if the node is missing or the store has no ACLs.
     fn anonymous_rights<'a>(
         &'a self,
-        _path: &'a str,
-    ) -> BoxFuture<'a, Result<Option<AnonymousRights>, RegistryError>> {
-        Box::pin(async { Ok(None) })
-    }
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Option<AnonymousRights>, RegistryError>>;
 
     /// Gives every client these rights on a node, and keeps the rest of its ACL.
     fn grant_anonymous<'a>(
         &'a self,
-        _path: &'a str,
-        _rights: &'a [Right],
-    ) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async { Err(RegistryError::Invalid { reason: "this registry has no ACLs".to_owned() }) })
-    }
+        path: &'a str,
+        rights: &'a [Right],
+    ) -> BoxFuture<'a, Result<(), RegistryError>>;
 
     /// Gives the services of a registry with two identities the right to write a node, or takes it away. Does
     /// nothing in any other registry, or if the node is missing.
     fn let_services_write<'a>(
         &'a self,
-        _path: &'a str,
-        _may_write: bool,
-    ) -> BoxFuture<'a, Result<(), RegistryError>> {
-        Box::pin(async { Ok(()) })
-    }
+        path: &'a str,
+        may_write: bool,
+    ) -> BoxFuture<'a, Result<(), RegistryError>>;
 
     /// Returns a handle of the same session that keeps what it reads until a watch fires, so that a repeated
     /// read costs no request. A result can lag by the latency of that event, even behind the handle's own
     /// writes. By default there is none.
     #[doc(hidden)]
-    fn cached(&self) -> Option<SharedRegistry> {
-        None
-    }
+    fn cached(&self) -> Option<SharedRegistry>;
 
     /// Adds a listener for watch events. It is removed when its last strong reference is dropped.
     fn listen(&self, listener: std::sync::Weak<dyn ChangeListener>);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use zms_sdk::spi::{
-    AnonymousRights, BoxFuture, ChangeId, ChangeListener, Node, Op, Registry, RegistryError, Session,
+    AnonymousRights, BoxFuture, ChangeId, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
     SharedRegistry,
 };
 
@@ -106,6 +106,38 @@ impl Registry for DryRun {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {})
+    }
+
+    fn create_like<'a>(&'a self, path: &'a str, _: &'a str) -> Response<'a, ()> {
+        self.create(path, Bytes::new())
+    }
+
+    fn restrict_like<'a>(&'a self, _: &'a str, _: &'a str) -> Response<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn created_at_ms<'a>(&'a self, path: &'a str) -> Response<'a, Option<u64>> {
+        self.real.created_at_ms(path)
+    }
+
+    fn children_changed<'a>(&'a self, path: &'a str) -> Response<'a, Option<ChangeId>> {
+        self.real.children_changed(path)
+    }
+
+    fn has_had_children<'a>(&'a self, path: &'a str) -> Response<'a, bool> {
+        self.real.has_had_children(path)
+    }
+
+    fn grant_anonymous<'a>(&'a self, _: &'a str, _: &'a [Right]) -> Response<'a, ()> {
+        unsupported()
+    }
+
+    fn let_services_write<'a>(&'a self, _: &'a str, _: bool) -> Response<'a, ()> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn cached(&self) -> Option<SharedRegistry> {
+        None
     }
 }
 

@@ -4,12 +4,18 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use tokio::sync::watch;
-use zms_core::{metadata::path, migration::Record};
+use zms_core::{
+    metadata::{ChangeId, path},
+    migration::Record,
+};
 use zms_integration_tests::wait::within;
 use zms_sdk::{
     TopicName,
     migration::Phase,
-    spi::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SharedRegistry},
+    spi::{
+        AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
+        SharedRegistry,
+    },
 };
 
 type Response<'a, T> = BoxFuture<'a, Result<T, RegistryError>>;
@@ -117,5 +123,46 @@ impl Registry for PhaseGate {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         self.inner.close()
+    }
+
+    fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> Response<'a, ()> {
+        self.inner.create_like(path, model)
+    }
+
+    fn restrict_like<'a>(&'a self, path: &'a str, model: &'a str) -> Response<'a, ()> {
+        self.inner.restrict_like(path, model)
+    }
+
+    fn created<'a>(&'a self, path: &'a str) -> Response<'a, Option<ChangeId>> {
+        self.inner.created(path)
+    }
+
+    fn created_at_ms<'a>(&'a self, path: &'a str) -> Response<'a, Option<u64>> {
+        self.inner.created_at_ms(path)
+    }
+
+    fn children_changed<'a>(&'a self, path: &'a str) -> Response<'a, Option<ChangeId>> {
+        self.inner.children_changed(path)
+    }
+
+    fn has_had_children<'a>(&'a self, path: &'a str) -> Response<'a, bool> {
+        self.inner.has_had_children(path)
+    }
+
+    fn anonymous_rights<'a>(&'a self, path: &'a str) -> Response<'a, Option<AnonymousRights>> {
+        self.inner.anonymous_rights(path)
+    }
+
+    fn grant_anonymous<'a>(&'a self, path: &'a str, rights: &'a [Right]) -> Response<'a, ()> {
+        self.inner.grant_anonymous(path, rights)
+    }
+
+    fn let_services_write<'a>(&'a self, path: &'a str, may_write: bool) -> Response<'a, ()> {
+        self.inner.let_services_write(path, may_write)
+    }
+
+    fn cached(&self) -> Option<SharedRegistry> {
+        // Another handle would bypass the gate.
+        None
     }
 }

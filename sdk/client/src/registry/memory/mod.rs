@@ -18,7 +18,10 @@ use zms_core::metadata::ChangeId;
 use self::store::{ClientId, Store, unavailable};
 use super::{
     path::check_path,
-    port::{BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Session, SharedRegistry},
+    port::{
+        AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
+        SharedRegistry,
+    },
 };
 
 /// A client of an in-memory registry.
@@ -224,6 +227,45 @@ impl Registry for MemoryRegistry {
 
     fn close(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move { self.client.write(Store::close) })
+    }
+
+    fn create_like<'a>(&'a self, path: &'a str, _: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
+        self.create(path, Bytes::new())
+    }
+
+    fn restrict_like<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn created_at_ms<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn children_changed<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn has_had_children<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>> {
+        Box::pin(async { Ok(false) })
+    }
+
+    fn anonymous_rights<'a>(
+        &'a self,
+        _: &'a str,
+    ) -> BoxFuture<'a, Result<Option<AnonymousRights>, RegistryError>> {
+        Box::pin(async { Ok(None) })
+    }
+
+    fn grant_anonymous<'a>(&'a self, _: &'a str, _: &'a [Right]) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async { Err(RegistryError::Invalid { reason: "this registry has no ACLs".to_owned() }) })
+    }
+
+    fn let_services_write<'a>(&'a self, _: &'a str, _: bool) -> BoxFuture<'a, Result<(), RegistryError>> {
+        Box::pin(async { Ok(()) })
+    }
+
+    fn cached(&self) -> Option<SharedRegistry> {
+        None
     }
 }
 
