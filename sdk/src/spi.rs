@@ -31,11 +31,11 @@ pub use crate::{
 #[doc(inline)]
 pub use crate::{
     engine::{
-        AssignmentListener, BlockRecords, BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset,
-        ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError, Engines, GroupDescription,
-        GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome, OversizedBatch, Partitioner,
-        ProducerClient, ProducerSpec, Record, RecordBlock, Records, RecordsBuilder, Start, TopicId,
-        TopicInfo, TopicMetadata,
+        AssignmentFaults, AssignmentListener, BlockRecords, BrokerSettings, Capabilities, ClusterAdmin,
+        CommittedOffset, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError, Engines,
+        FetchObstacle, GroupDescription, GroupMember, LogRange, Membership, NewTopic, OpenError, Outcome,
+        OversizedBatch, OwnershipDeadline, Partitioner, ProducerClient, ProducerSpec, Record, RecordBlock,
+        Records, RecordsBuilder, Start, TopicId, TopicInfo, TopicMetadata,
         migration::{
             BrokerVersion, CopyError, CopyOffsets, HistoryCopier, MigrationClient, MigrationEngine,
             TopicConfig,

@@ -170,12 +170,12 @@ impl MigrationClient for SandboxCluster {
         Ok(None)
     }
 
-    fn survey(&self, _: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError> {
-        Ok(self.ping(timeout)?.map(|()| Survey::default()))
+    fn survey(&self, _: &WatchedTopics, _: Duration) -> Result<Option<Survey>, EngineError> {
+        Ok(None)
     }
 
-    fn ping(&self, timeout: Duration) -> Result<Option<()>, EngineError> {
-        Ok(self.broker_count(timeout)?.map(drop))
+    fn ping(&self, _: Duration) -> Result<Option<()>, EngineError> {
+        Ok(None)
     }
 
     fn broker_count(&self, _: Duration) -> Result<Option<usize>, EngineError> {

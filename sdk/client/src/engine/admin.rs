@@ -154,7 +154,9 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     ) -> Result<Vec<GroupMember>, EngineError>;
 
     /// Creates a group on the brokers that lack it, if the engine's groups must exist before their members.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn create_group(
         &self,
         group: &GroupName,
@@ -163,22 +165,30 @@ pub trait ClusterAdmin: Send + Sync + fmt::Debug {
     ) -> Result<(), EngineError>;
 
     /// Returns the brokers that lack a group and would not create it on demand.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn brokers_without_group(&self, group: &GroupName, timeout: Duration)
     -> Result<Vec<String>, EngineError>;
 
     /// Sends the requests for log ranges, committed offsets and members without a topic, if they can fail for
     /// other causes than the description of a topic or a group.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn try_offset_reads(&self, timeout: Duration) -> Result<(), EngineError>;
 
     /// Sends the requests for the delayed messages that a migration from this cluster would wait for.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn try_delivery_reads(&self, timeout: Duration) -> Result<(), EngineError>;
 
     /// Removes the partitions of a broker that is gone for good, and returns the topics that had some.
     /// Returns `None` if the brokers keep track of partitions themselves.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn forget_broker(&self, broker: &str, timeout: Duration) -> Result<Option<Vec<String>>, EngineError>;
 }
 

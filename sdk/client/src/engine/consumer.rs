@@ -47,7 +47,6 @@ pub struct LogRange {
 }
 
 /// What keeps a client from fetching a partition, although it reports no error.
-#[doc(hidden)]
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum FetchObstacle {
@@ -85,7 +84,6 @@ pub trait AssignmentListener: Send + Sync {
     fn revoked(&self, control: &dyn ConsumerControl, partitions: &[i32], lost: bool);
 
     /// Returns the memory for the records that the client has fetched and not yet returned from a poll.
-    #[doc(hidden)]
     fn prefetch_budget(&self) -> Arc<PrefetchBudget> {
         Arc::default()
     }
@@ -148,11 +146,12 @@ pub trait ConsumerControl {
 
     /// Blocking: returns where the log was truncated, for an `offset` beyond its end. With `None`, the
     /// partition restarts at the log start.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError>;
 
     /// Returns the deadline of a partition that is just being assigned, if the member can lose it unawares.
-    #[doc(hidden)]
     fn ownership_deadline(&self, partition: i32) -> Option<Arc<OwnershipDeadline>>;
 }
 
@@ -170,7 +169,9 @@ pub trait ConsumerClient: ConsumerControl + Send {
 
     /// Like [`poll`](Self::poll), with a limit for each partition. A client that cannot keep one returns no
     /// more than that in total.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn poll_evenly(
         &mut self,
         timeout: Duration,
@@ -188,7 +189,6 @@ pub trait ConsumerClient: ConsumerControl + Send {
 
     /// Tells the client how many bytes of polled records are not handled yet, and the partitions of each
     /// `idle` worker. To fetch for those, the client may discard what it has prefetched for others.
-    #[doc(hidden)]
     fn report_workers(&mut self, queued_bytes: usize, idle: &[Vec<i32>]);
 
     /// Starts an asynchronous [`commit`](ConsumerControl::commit), whose result [`poll_commit`](Self::poll_commit) returns.
@@ -225,7 +225,6 @@ pub trait ConsumerClient: ConsumerControl + Send {
 
     /// Asks the brokers for the group's assignment, or returns their response to an earlier call. Does not
     /// block. The result is `None` during a rebalance, and from brokers that cannot describe the group.
-    #[doc(hidden)]
     fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>>;
 
     /// A partition's high watermark, if known. The client should keep it current while it does not fetch the
@@ -233,7 +232,6 @@ pub trait ConsumerClient: ConsumerControl + Send {
     fn known_end(&self, partition: i32) -> Option<i64>;
 
     /// What keeps the client from fetching a partition, if it knows. Does not block.
-    #[doc(hidden)]
     fn fetch_obstacle(&self, partition: i32) -> Option<FetchObstacle>;
 
     /// A partition's log start offset as of the last fetch, if known. Does not block.

@@ -75,7 +75,6 @@ impl Engines {
     }
 
     /// Lets the engines keep state in `registry`, as that of `RocketMQ` does with the layout of each topic.
-    #[doc(hidden)]
     #[must_use]
     pub fn using(mut self, registry: &SharedRegistry) -> Self {
         for (_, engine) in &mut self.clients.0 {
@@ -116,6 +115,9 @@ impl Engines {
     }
 
     /// Returns the engine and its spec for a client that the secret policy permits.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn select<'a, E: ?Sized>(
         &self,
         table: &'a EngineTable<E>,
@@ -206,6 +208,9 @@ impl MigrationEngine for Engines {
     }
 
     /// A copier uses one engine for both clusters, so there is none between different kinds.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn history_copier(
         &self,
         topic: &TopicName,
@@ -235,6 +240,9 @@ impl<E: ?Sized> EngineTable<E> {
     }
 
     /// Returns the cluster's engine, and the spec to pass to it.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn select(&self, mut cluster: ClusterSpec) -> Result<(&E, ClusterSpec), OpenError> {
         let kind = kind_of(&cluster);
         let Some((_, engine)) = self.0.iter().find(|(other, _)| other.as_str().eq_ignore_ascii_case(kind))

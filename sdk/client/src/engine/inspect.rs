@@ -1,4 +1,4 @@
-//! Read-only queries for the checks that precede a migration. Not part of the public API.
+//! Read-only queries for the checks that precede a migration.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,19 +12,34 @@ use super::failure::EngineError;
 /// Inspects a cluster. Every call blocks for up to about its timeout, and changes nothing.
 pub trait Inspector {
     /// Lists the cluster's topics.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn topics(&self, timeout: Duration) -> Result<Listing, EngineError>;
 
     /// Returns whether the brokers write the topic of this name themselves.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn is_internal(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError>;
 
     /// Lists the cluster's groups.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn groups(&self, timeout: Duration) -> Result<Listing, EngineError>;
 
     /// Returns the protocol type of each group that is not a consumer group, such as `connect`. It may be empty.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn other_groups(&self, timeout: Duration) -> Result<BTreeMap<String, String>, EngineError>;
 
     /// Returns the share groups and streams groups, which [`groups`](Self::groups) lacks.
     /// [`group`](Self::group) reports none of their members, and the offsets only of a streams group.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn unlisted_groups(&self, timeout: Duration) -> Result<BTreeSet<String>, EngineError> {
         let mut groups = self.other_groups(timeout)?;
         // The client library reports no type for a group that the brokers do not describe.
@@ -33,21 +48,39 @@ pub trait Inspector {
     }
 
     /// Returns whether the settings or the ACLs of an existing topic are those of a write fence. Needs no record of it.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn has_write_fence(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError>;
 
     /// A group that does not exist has no members and no offsets.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn group(&self, group: &str, timeout: Duration) -> Result<BrokerGroup, EngineError>;
 
     /// Returns the id of an existing topic, if the brokers give topics one.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn topic_id(&self, topic: &TopicName, timeout: Duration) -> Result<Option<String>, EngineError>;
 
     /// Returns the replicas of each partition.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn replicas(&self, topic: &TopicName, timeout: Duration) -> Result<Vec<Replicas>, EngineError>;
 
     /// Returns the id or name of the broker that leads each partition. A partition without a leader is absent.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn leaders(&self, topic: &TopicName, timeout: Duration) -> Result<BTreeMap<i32, String>, EngineError>;
 
     /// Returns `true` only if no leader holds a record at or above these high watermarks, replicated or not.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn is_replicated(
         &self,
         topic: &TopicName,
@@ -56,6 +89,9 @@ pub trait Inspector {
     ) -> Result<bool, EngineError>;
 
     /// Returns the first offset at or after a time, for each partition that has one.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn offsets_since(
         &self,
         topic: &TopicName,
@@ -65,6 +101,9 @@ pub trait Inspector {
 
     /// Reads each partition from its offset to its end, and returns whether an offset held no record. In a log that has
     /// not been compacted, such an offset holds a transaction marker.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn has_gaps(
         &self,
         topic: &TopicName,
@@ -73,9 +112,15 @@ pub trait Inspector {
     ) -> Result<bool, EngineError>;
 
     /// Returns whether this client has Write on an existing topic, or `None` if the brokers do not report it.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn may_write(&self, topic: &TopicName, timeout: Duration) -> Result<Option<bool>, EngineError>;
 
     /// Returns whether this client has Read on a group and a topic. Neither has to exist.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn may_consume(
         &self,
         topic: &TopicName,
@@ -84,9 +129,15 @@ pub trait Inspector {
     ) -> Result<ReadAccess, EngineError>;
 
     /// Returns whether this client has `DescribeConfigs` on a topic, which does not have to exist.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn may_describe_configs(&self, topic: &TopicName, timeout: Duration) -> Result<bool, EngineError>;
 
     /// Returns the Read ACLs that match a group. Empty if this client may not list ACLs.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn group_acls(&self, group: &str, timeout: Duration) -> Result<Vec<Acl>, EngineError>;
 
     /// Returns the principal of every client that uses the cluster's registry entry, or `None` if that depends on the

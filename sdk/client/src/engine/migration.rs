@@ -92,19 +92,18 @@ pub trait MigrationEngine: Send + Sync + fmt::Debug + 'static {
 /// The migration coordinator's client for one cluster. Every call blocks for up to about its timeout.
 pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// Returns the queries of the preflight checks. Without them, those checks report that their facts are unknown.
-    #[doc(hidden)]
     fn inspector(&self) -> Option<&dyn super::inspect::Inspector>;
 
     /// Returns the requests that pools and the commands that alter or delete a topic need.
-    #[doc(hidden)]
     fn topic_admin(&self) -> Option<&dyn super::topic_admin::TopicAdmin>;
 
     /// Tells the client that it serves a single dry run, so that it may read each topic's metadata only once.
-    #[doc(hidden)]
     fn serve_dry_run(&self);
 
     /// Joins an empty group and stays until another member joins; `None` if the engine does not offer this.
-    #[doc(hidden)]
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn join_standby(
         &self,
         topic: &TopicName,
@@ -134,12 +133,14 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     fn topic_config(&self, topic: &TopicName, timeout: Duration) -> Result<Option<TopicConfig>, EngineError>;
 
     /// Finds out which brokers respond, and whether they accept the writes of `topics`. `timeout` limits the
-    /// wait for the first response. By default it only [pings](Self::ping) the cluster.
-    #[doc(hidden)]
+    /// wait for the first response. `None` if the engine does not offer this.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn survey(&self, topics: &WatchedTopics, timeout: Duration) -> Result<Option<Survey>, EngineError>;
 
     /// Sends a cheap request to any broker; `None` if the engine does not offer this. A failover controller
-    /// calls it twice a second. By default it counts the brokers.
+    /// calls it twice a second.
     ///
     /// # Errors
     /// [`EngineError`] when no broker responds.
@@ -188,7 +189,7 @@ pub trait MigrationClient: Send + Sync + fmt::Debug {
     /// Returns the write fences that the cluster permits, without changing anything.
     ///
     /// With `None`, topics are closed by [`BrokerAction::Close`], and only `max.message.bytes` is saved. An engine that
-    /// implements or forwards this method must do so for the other fence methods too.
+    /// returns `Some` must offer the methods that read, set and remove a fence too.
     ///
     /// # Errors
     /// [`EngineError`] when the brokers do not respond.

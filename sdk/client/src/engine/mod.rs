@@ -4,6 +4,8 @@
 //! An adapter translates calls, and also has the policy that only its client library needs. For Kafka, that
 //! includes the widening, the rewind after an oversized batch and the stall guard.
 //!
+//! The traits have no default behaviour, so an engine or a wrapper that lacks a method does not compile.
+//!
 //! A call marked *blocking* may wait for up to its timeout, and must not run on an async worker thread.
 
 mod admin;
@@ -34,12 +36,8 @@ pub(crate) mod trial;
 
 pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
 
-#[doc(hidden)]
-pub use self::ownership::{AssignmentFaults, OwnershipDeadline};
-pub(crate) use self::producer::Connections;
 #[cfg(all(test, feature = "testing"))]
 pub(crate) use self::records::OwnRecord;
-pub use self::records::{Record, Records, RecordsBuilder};
 pub use self::{
     admin::{BrokerSettings, ClusterAdmin, GroupMember, NewTopic, TopicInfo},
     block::{BlockRecords, OversizedBatch, PackedRecords, RecordBlock, StagedBlock},
@@ -51,6 +49,9 @@ pub use self::{
     engines::Engines,
     failure::{EngineError, FailureKind},
     open::{ConsumerSpec, Engine, Membership, OpenError, ProducerSpec},
+    ownership::{AssignmentFaults, OwnershipDeadline},
     partitioner::Partitioner,
-    producer::{Outcome, ProducerClient},
+    prefetch_budget::PrefetchBudget,
+    producer::{Connections, Outcome, ProducerClient},
+    records::{Record, Records, RecordsBuilder},
 };

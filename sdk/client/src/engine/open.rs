@@ -32,7 +32,7 @@ pub trait Engine: Send + Sync + fmt::Debug + 'static {
     /// with a key and no partition. If that fails, the record fails with the same error.
     ///
     /// # Errors
-    /// As for `open_producer`. An engine that does not implement this always fails.
+    /// As for `open_producer`.
     fn open_producer_with_partitioner(
         &self,
         spec: &ProducerSpec,

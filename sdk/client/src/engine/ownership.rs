@@ -9,7 +9,6 @@ use std::{
 ///
 /// The client extends it, and workers read it before each call. They cannot leave that to the poll loop, which
 /// may be blocked, and which is not the first thread to run when a frozen process continues.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct OwnershipDeadline {
     origin: Instant,
@@ -37,7 +36,6 @@ impl OwnershipDeadline {
 }
 
 /// The faults in the assignment of a group that is not rebalancing.
-#[doc(hidden)]
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AssignmentFaults {
     /// The partitions of the client's topic that are assigned to no member, in ascending order.

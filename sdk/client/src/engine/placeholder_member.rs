@@ -1,4 +1,4 @@
-//! The coordinator's own membership in a consumer group. Not part of the public API.
+//! The coordinator's own membership in a consumer group.
 
 use zms_core::migration::BrokerAction;
 
@@ -9,6 +9,9 @@ use super::failure::EngineError;
 /// It is a placeholder for the group's consumers, and is unrelated to the standby cluster of a failover.
 pub trait StandbyMember: Send + Sync {
     /// Carries out a [`BrokerAction::CommitAsMember`]. Blocks, and fails once the member has left.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn commit(&self, action: BrokerAction) -> Result<(), EngineError>;
 
     /// Blocks until the member has left.

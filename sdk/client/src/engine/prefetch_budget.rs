@@ -13,7 +13,6 @@ pub(crate) const DEFAULT_BUFFER_BYTES: usize = 64 << 20;
 const MIN_BYTES: usize = 1 << 20;
 
 /// Half of a subscription's buffer. Its clients share it, of which there are two during a migration.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct PrefetchBudget {
     bytes: usize,

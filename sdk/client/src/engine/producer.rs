@@ -37,8 +37,9 @@ pub enum Outcome {
 pub enum Connections {
     /// One, and more while that shortens the wait.
     Adaptive,
+    /// Always this many.
     Fixed(usize),
-    /// For tests.
+    /// A number that keeps changing at random, for tests.
     Random,
 }
 
@@ -58,11 +59,9 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>>;
 
     /// Stops sending the blocks that the caller has [taken back](RecordBlock::is_recalled), if the engine can.
-    #[doc(hidden)]
     fn withhold_recalled(&self);
 
     /// Has the client send `block` within about a millisecond, on another thread. Returns `false` if the client will not.
-    #[doc(hidden)]
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool;
 
     /// Lets the client skip `linger.ms` while waiting gathers no records. The SDK calls it once, before the
@@ -70,16 +69,13 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     ///
     /// # Errors
     /// The operating system's error if the client cannot start a thread.
-    #[doc(hidden)]
     fn adapt_linger(&self) -> std::io::Result<()>;
 
     /// Lets the client use several connections to a broker. The SDK calls it before the first record.
-    #[doc(hidden)]
     fn set_connections(&self, connections: Connections);
 
     /// Tells the client how soon the brokers forget an idle producer. The SDK calls it before the first
     /// record, if the registry has that time.
-    #[doc(hidden)]
     fn set_producer_expiration(&self, expiration: Duration);
 
     /// Blocking: fetches a topic's metadata, so that its first record does not wait for it.
@@ -88,7 +84,7 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] if the cluster is unreachable or the topic does not exist.
     fn warm(&self, topic: &TopicName, timeout: Duration) -> Result<TopicInfo, EngineError>;
 
-    /// Blocking: checks that a broker responds, for a failover decision. The default fetches the topic's metadata.
+    /// Blocking: checks that a broker responds, for a failover decision.
     ///
     /// # Errors
     /// [`EngineError`]. Only [`FailureKind::Unreachable`] means that the cluster is down.
@@ -97,8 +93,10 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// Blocking: connects to the topic's partition leaders, so that its first records do not wait for that. Best effort.
     fn meet(&self, topic: &TopicName, timeout: Duration);
 
-    /// Blocking: checks that the leaders of the topic's partitions respond. The default fetches its metadata.
-    #[doc(hidden)]
+    /// Blocking: checks that the leaders of the topic's partitions respond.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn check_leaders(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 
     /// Blocking: checks that this client may write to the topic, as far as the brokers report that.
@@ -108,7 +106,7 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 
     /// Blocking: whether the topic was deleted and created again since the first call for it. The SDK then sends to the
-    /// topic through another client. Engines whose clients recover by themselves keep the default, `false`.
+    /// topic through another client. Engines whose clients recover by themselves return `false`.
     ///
     /// # Errors
     /// [`EngineError`] if the cluster does not respond.

@@ -1,4 +1,4 @@
-//! A failover controller's probe of a cluster. Not part of the public API.
+//! A failover controller's probe of a cluster.
 
 use std::{collections::BTreeMap, time::Duration};
 

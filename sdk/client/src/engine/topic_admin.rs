@@ -1,4 +1,4 @@
-//! The requests with which operators measure, change and delete topics. Not part of the public API.
+//! The requests with which operators measure, change and delete topics.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -9,10 +9,16 @@ use super::failure::EngineError;
 /// Every call blocks. Its timeout applies to each request.
 pub trait TopicAdmin {
     /// Returns the cluster's brokers, and the size of each topic.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn footprint(&self, timeout: Duration) -> Result<Footprint, EngineError>;
 
     /// Returns for each topic how many offsets it has taken since each of `times_ms`, which ascend. Deleted
     /// records do not count.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn messages_since(
         &self,
         topics: &[TopicName],
@@ -21,10 +27,16 @@ pub trait TopicAdmin {
     ) -> Result<Vec<Result<Vec<u64>, EngineError>>, EngineError>;
 
     /// Returns whether a broker would create a missing topic for a producer.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn creates_topics_on_demand(&self, timeout: Duration) -> Result<bool, EngineError>;
 
     /// Changes these settings of a topic and no others, or only validates the request. `None` restores the
     /// cluster's default.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn alter_topic(
         &self,
         topic: &TopicName,
@@ -34,9 +46,15 @@ pub trait TopicAdmin {
     ) -> Result<(), EngineError>;
 
     /// Returns why deleting a topic would affect another cluster, if it would.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn shared_with(&self, topic: &TopicName, timeout: Duration) -> Result<Option<String>, EngineError>;
 
     /// Deletes a topic with its records and committed offsets. Brokers may still report it for a moment.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn delete_topic(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 }
 

@@ -93,6 +93,9 @@ impl Trials {
     }
 
     /// Fails if a client's first request has had no response.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn connect(
         &mut self,
         properties: Properties,

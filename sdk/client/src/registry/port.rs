@@ -185,34 +185,31 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
     /// Creates a persistent node together with its data. Missing parents are created empty.
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>>;
 
-    /// Creates an empty persistent node with the ACL of the node at `model`. If `model` does not exist, and in the
-    /// default implementation, it behaves like [`create`](Self::create).
+    /// Creates an empty persistent node with the ACL of the node at `model`. If `model` does not exist, or the
+    /// store has no ACLs, it behaves like [`create`](Self::create).
     fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>>;
 
     /// Gives a node the ACL that [`create_like`](Self::create_like) would, if its own grants more access to its data.
-    /// Does nothing if the node is missing, and by default.
+    /// Does nothing if the node is missing, or the store has no ACLs.
     fn restrict_like<'a>(&'a self, path: &'a str, model: &'a str)
     -> BoxFuture<'a, Result<(), RegistryError>>;
 
-    /// Returns the change that created a node; `None` if the node is missing or, by default, the store cannot tell.
+    /// Returns the change that created a node; `None` if the node is missing or the store cannot tell.
     /// Without it, an entry that ZMS's console deletes and creates again inherits the settings of the deleted one.
     fn created<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>>;
 
-    /// Returns when a node was created, in Unix milliseconds by the store's clock; by default `None`, for a
-    /// store that cannot tell.
-    #[doc(hidden)]
+    /// Returns when a node was created, in Unix milliseconds by the store's clock; `None` if the node is
+    /// missing or the store cannot tell.
     fn created_at_ms<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<Option<u64>, RegistryError>>;
 
-    /// Returns the last change that created or deleted one of a node's children, or else the node itself; by
-    /// default `None`, for a store that cannot tell.
-    #[doc(hidden)]
+    /// Returns the last change that created or deleted one of a node's children, or else the node itself;
+    /// `None` if the node is missing or the store cannot tell.
     fn children_changed<'a>(
         &'a self,
         path: &'a str,
     ) -> BoxFuture<'a, Result<Option<ChangeId>, RegistryError>>;
 
-    /// Returns whether a node has ever had a child; by default `false`, for a store that cannot tell.
-    #[doc(hidden)]
+    /// Returns whether a node has ever had a child; `false` if the store cannot tell.
     fn has_had_children<'a>(&'a self, path: &'a str) -> BoxFuture<'a, Result<bool, RegistryError>>;
 
     /// Replaces a node's data if it has the given `version`, and returns the new version.
@@ -261,8 +258,7 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
 
     /// Returns a handle of the same session that keeps what it reads until a watch fires, so that a repeated
     /// read costs no request. A result can lag by the latency of that event, even behind the handle's own
-    /// writes. By default there is none.
-    #[doc(hidden)]
+    /// writes. `None` if the store has no such cache.
     fn cached(&self) -> Option<SharedRegistry>;
 
     /// Adds a listener for watch events. It is removed when its last strong reference is dropped.

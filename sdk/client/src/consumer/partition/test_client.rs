@@ -3,7 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
-    task::Poll,
+    task::{Poll, Waker},
     time::Duration,
 };
 
@@ -97,7 +97,7 @@ impl ConsumerControl for Client {
 }
 
 impl ConsumerClient for Client {
-    fn set_waker(&mut self, _: std::task::Waker) {}
+    fn set_waker(&mut self, _: Waker) {}
 
     fn poll(&mut self, _: Duration, _: usize, _: &mut Vec<Records>) -> Result<(), EngineError> {
         Ok(())
