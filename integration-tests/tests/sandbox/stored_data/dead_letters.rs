@@ -3,7 +3,7 @@
 use zms_integration_tests::{recorder::Recorder, sandbox::sandbox, wait::TIMEOUT};
 use zms_sdk::{Message, Outcome};
 
-const RELEASES: [&str; 2] = ["0.1.0", "0.1.1"];
+const RELEASES: [&str; 3] = ["0.1.0", "0.1.1", "0.1.5"];
 
 type HeaderList = Vec<(String, String)>;
 

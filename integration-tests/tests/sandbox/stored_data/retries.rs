@@ -14,8 +14,9 @@ use zms_sdk::{Delivery, Message, Outcome, RetryPolicy, Zms, consumer::Exhausted,
 const RETRY_TOPIC: &str = "retry.compat-billing";
 const ATTEMPTS: &str = "__zms.retry.attempts";
 const DUE: &str = "__zms.retry.due";
+const LOG: &str = "__zms.retry.log";
 const STORED: &str = "__zms.retry.stored";
-const RELEASES: [&str; 2] = ["0.1.2", "0.1.3"];
+const RELEASES: [&str; 3] = ["0.1.2", "0.1.3", "0.1.5"];
 const POLICY: RetryPolicy = RetryPolicy::new().attempts(5).then(Exhausted::Skip).via_retry_topic();
 /// The delays that the handler asked for in the recording.
 const DELAYS_MS: [u64; 2] = [1000, 3_600_000];
@@ -97,6 +98,9 @@ async fn a_released_retry_runs_when_it_is_due_with_its_origin_and_attempt() {
         assert_eq!(origin, "b/compat-orders/1@3");
         assert_eq!(it.timestamp_ms(), Some(SENT_AT_MS));
         assert_eq!(it.id(), Some("order-7"));
+        if let Some((_, log_id)) = record.headers.iter().find(|(name, _)| name == LOG) {
+            assert_eq!(it.log_id(), log_id);
+        }
         assert_eq!([it.key(), it.payload()], ["k", "paid"].map(|text| Some(text.as_bytes())));
         assert_eq!(Message::from(&it).headers(), original().headers());
     }
@@ -123,7 +127,7 @@ async fn assert_written_like(release: &str) {
         if delivery.offset() < 3 {
             return Outcome::Done;
         }
-        sender.try_send(now_ms()).unwrap();
+        sender.try_send((now_ms(), delivery.log_id().to_owned())).unwrap();
         Outcome::RetryAfter(Duration::from_millis(DELAYS_MS[delivery.attempt() as usize - 1]))
     };
     let _billing = zms.subscribe("compat-billing").retry(POLICY).handle_blocking(handler).await.unwrap();
@@ -131,7 +135,7 @@ async fn assert_written_like(release: &str) {
     let _reader = stored.attach(zms.standalone(RETRY_TOPIC)).await;
 
     for (released, delay_ms) in released(release).into_iter().zip(DELAYS_MS) {
-        let failed_ms = within("the attempt fails", failures.recv()).await.unwrap();
+        let (failed_ms, log_id) = within("the attempt fails", failures.recv()).await.unwrap();
         let attempts = released.header(ATTEMPTS).as_bytes();
         let record = eventually_some("the retry is stored", async || {
             stored.deliveries().into_iter().find(|it| it.header(ATTEMPTS) == Some(attempts))
@@ -153,6 +157,11 @@ async fn assert_written_like(release: &str) {
                 "failed at {failed_ms}, stored at {time}"
             );
             released.header(STORED).clone_into(time);
+        }
+        // A log id contains the random id of its topic.
+        if let Some((_, written_id)) = written.iter_mut().find(|(name, _)| name == LOG) {
+            assert_eq!(*written_id, log_id);
+            released.header(LOG).clone_into(written_id);
         }
         assert_eq!(written, released.headers);
     }

@@ -25,7 +25,7 @@ fn name_server_value(release: &str, namespace: &str, key: &str) -> String {
 
 /// Returns the data of each recorded write to a znode, oldest first.
 fn writes(release: &str, path: &str) -> Vec<String> {
-    let znodes = fs::read_to_string(format!("core/tests/fixtures/{release}/znodes.jsonl")).unwrap();
+    let znodes = fs::read_to_string(format!("../core/tests/fixtures/{release}/znodes.jsonl")).unwrap();
     let nodes = znodes.lines().map(|line| line.parse::<Value>().unwrap());
     nodes.filter(|node| node["path"] == path).map(|node| node["data"].as_str().unwrap().to_owned()).collect()
 }

@@ -211,3 +211,23 @@ impl Drop for OwnNode {
         });
     }
 }
+
+#[cfg(test)]
+mod stored_data {
+    use serde_json::Value;
+
+    use super::*;
+
+    #[test]
+    fn a_released_presence_is_read_whole_and_written_unchanged() {
+        let znodes = std::fs::read_to_string("../core/tests/fixtures/0.1.5/znodes.jsonl").unwrap();
+        let nodes = znodes.lines().map(|line| line.parse::<Value>().unwrap());
+        let mut presences = Vec::new();
+        for node in nodes.filter(|node| node["path"].as_str().unwrap().starts_with(PARENT)) {
+            let presence: Presence = serde_json::from_str(node["data"].as_str().unwrap()).unwrap();
+            assert_eq!(serde_json::to_string(&presence).unwrap(), node["data"]);
+            presences.push(presence);
+        }
+        assert!(presences.iter().any(|presence| presence.quiet_source.is_some()));
+    }
+}

@@ -193,3 +193,32 @@ async fn put(registry: &dyn Registry, path: &str, value: &impl Serialize) -> Res
         None => registry.create(path, data).await,
     }
 }
+
+#[cfg(test)]
+mod stored_data {
+    use serde_json::Value;
+    use zms_sdk::testing::MemoryRegistry;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_released_drain_is_read_whole_and_written_unchanged() {
+        let znodes = std::fs::read_to_string("../sdk/core/tests/fixtures/0.1.5/znodes.jsonl").unwrap();
+        let nodes = znodes.lines().map(|line| line.parse::<Value>().unwrap());
+        let text = |value: &Value| value.as_str().unwrap().to_owned();
+        let mut nodes: Vec<_> = nodes.map(|node| (text(&node["path"]), text(&node["data"]))).collect();
+        nodes.retain(|(path, _)| path.starts_with(PARENT));
+        nodes.sort();
+        let (released, rewritten) = (MemoryRegistry::new(), MemoryRegistry::new());
+        for (path, data) in &nodes {
+            released.create(path, data.clone().into()).await.unwrap();
+        }
+
+        let cluster = "a".parse().unwrap();
+        let job = DrainJob::read(&released, &cluster).await.unwrap().unwrap();
+        job.store(&rewritten, &cluster).await.unwrap();
+        for (path, data) in nodes {
+            assert_eq!(rewritten.read(&path).await.unwrap().unwrap().data, data);
+        }
+    }
+}

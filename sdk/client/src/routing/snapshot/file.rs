@@ -228,13 +228,19 @@ mod tests {
     fn a_released_snapshot_is_found_read_and_written_unchanged() {
         use super::super::path::{fingerprint, path_in};
 
-        // The connect string with which the releases wrote their files.
-        let connect = "127.0.0.1:2181/compat-stored";
-        let registry = fingerprint(connect);
-        for (release, node, data) in [
-            ("0.1.0", "/zms/topic/compat-orders", r#"{"schema":1,"cluster":"a"}"#),
-            ("0.1.1", "/zms/migration/orders", r#"{"schema":1,"phase":"idle"}"#),
+        // The connect strings are those with which the releases wrote their files.
+        let stored = "127.0.0.1:2181/compat-stored";
+        for (release, connect, node, data) in [
+            ("0.1.0", stored, "/zms/topic/compat-orders", r#"{"schema":1,"cluster":"a"}"#),
+            ("0.1.1", stored, "/zms/migration/orders", r#"{"schema":1,"phase":"idle"}"#),
+            (
+                "0.1.5",
+                "127.0.0.1:30685/zmsctl-21",
+                "/zms/topic/orders-22#orders-22",
+                r#"{"registry":"896@1799464212274","lastEventMs":0}"#,
+            ),
         ] {
+            let registry = fingerprint(connect);
             let released =
                 path_in(&Path::new("../../integration-tests/tests/fixtures").join(release), connect);
             let saved = load(&released, &registry).unwrap();

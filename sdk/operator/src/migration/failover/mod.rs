@@ -11,8 +11,6 @@
 
 mod checks;
 mod clients;
-#[cfg(test)]
-mod compatibility;
 mod controller;
 mod election;
 mod findings;
@@ -22,6 +20,8 @@ mod query;
 mod runs;
 mod standby;
 mod status;
+#[cfg(test)]
+mod stored_data;
 mod surveyor;
 mod topics;
 

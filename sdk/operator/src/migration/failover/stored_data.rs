@@ -10,7 +10,7 @@ use crate::registry::{MemoryRegistry, port::SharedRegistry};
 
 #[tokio::test]
 async fn a_released_controller_node_is_read_and_written_unchanged() {
-    let znodes = fs::read_to_string("core/tests/fixtures/0.1.2/znodes.jsonl").unwrap();
+    let znodes = fs::read_to_string("../core/tests/fixtures/0.1.2/znodes.jsonl").unwrap();
     let node: Value = znodes.lines().find(|line| line.contains("/zms/controller/")).unwrap().parse().unwrap();
     let path = node["path"].as_str().unwrap();
     let released = node["data"].as_str().unwrap().to_owned();
