@@ -19,28 +19,24 @@ use zms_sdk::{
     status::{Cause, Health, MigrationWait, PauseReason, PersistentFailureKind, State},
 };
 
-const RELEASES: &[&str] = &["0.1.0", "0.1.1"];
-const SINCE_0_1_1: &[&str] = RELEASES.split_at(1).1;
-
-fn fixture(release: &str, name: &str) -> Value {
-    std::fs::read_to_string(format!("tests/fixtures/{release}/{name}")).unwrap().parse().unwrap()
+/// Returns a sample of the previous release's JSON.
+fn sample(name: &str) -> Value {
+    std::fs::read_to_string(format!("tests/fixtures/json_keys/{name}.json")).unwrap().parse().unwrap()
 }
 
-/// Waits until `current` returns every key of the sample `name` of each release.
-async fn assert_keys(releases: &[&str], name: &str, current: impl Fn() -> Value) {
-    for release in releases {
-        let sample = fixture(release, &format!("{name}.json"));
-        let mut reported = Vec::new();
-        eventually_within(2 * TIMEOUT, &format!("{name} has the keys of {release}"), || {
-            let missing = missing_keys(&sample, &current());
-            if missing != reported {
-                println!("{name} lacks {missing:?} of {release}");
-                reported = missing;
-            }
-            reported.is_empty()
-        })
-        .await;
-    }
+/// Waits until `current` returns every key of the sample `name`.
+async fn assert_keys(name: &str, current: impl Fn() -> Value) {
+    let sample = sample(name);
+    let mut reported = Vec::new();
+    eventually_within(2 * TIMEOUT, &format!("{name} has the keys of the previous release"), || {
+        let missing = missing_keys(&sample, &current());
+        if missing != reported {
+            println!("{name} lacks {missing:?}");
+            reported = missing;
+        }
+        reported.is_empty()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -57,14 +53,13 @@ async fn inspection_and_progress_keep_their_keys() {
     let _migration = sandbox.moves().start(&topic, MigrationOptions::to("b".parse().unwrap()));
     eventually("the group drains", || billing.inspect().moving.is_some_and(|view| view.phase == "drain"))
         .await;
-    assert_keys(RELEASES, "inspection", || json!(billing.inspect())).await;
-    assert_keys(&["0.1.2"], "inspection", || json!(billing.inspect())).await;
+    assert_keys("inspection", || json!(billing.inspect())).await;
 
     let progress = sandbox.moves().status(&topic).await.unwrap().unwrap();
     let states = [TopicState::Waiting, TopicState::Moving(Box::new(progress))];
     let drain =
         DrainProgress { topics: states.map(|state| TopicDrain { topic: topic.clone(), state }).into() };
-    assert_keys(RELEASES, "drain-progress", || json!(drain)).await;
+    assert_keys("drain-progress", || json!(drain)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -76,7 +71,7 @@ async fn status_keeps_its_keys() {
     zms.send("orders", Message::new("paid")).await.unwrap();
     tokio::select! {
         result = zms.send("held", Message::new("paid")) => panic!("the send ended: {result:?}: {:#}", json!(zms.status())),
-        () = assert_keys(RELEASES, "status", || json!(zms.status())) => {}
+        () = assert_keys("status", || json!(zms.status())) => {}
     }
 }
 
@@ -93,7 +88,7 @@ async fn health_keeps_its_keys() {
     let _billing = zms.subscribe("billing").handle_blocking(|_| ()).await.unwrap();
     zms.send("orders", Message::new("paid")).await.unwrap_err();
     sandbox.registry_down();
-    assert_keys(RELEASES, "health", || json!(zms.health())).await;
+    assert_keys("health", || json!(zms.health())).await;
     sandbox.registry_up();
     zms.close(TIMEOUT).await.unwrap();
 }
@@ -105,7 +100,7 @@ async fn a_group_with_several_topics_keeps_its_keys() {
     let zms = sandbox.connect().await.unwrap();
     let ledger = zms.subscribe("ledger").handle_blocking(|_| ()).await.unwrap();
     ledger.ready().await.unwrap();
-    assert_keys(SINCE_0_1_1, "inspection-of-topics", || json!(ledger.inspect())).await;
+    assert_keys("inspection-of-topics", || json!(ledger.inspect())).await;
     zms.close(TIMEOUT).await.unwrap();
 }
 
@@ -119,10 +114,8 @@ async fn the_stale_routes_of_health_keep_their_keys() {
     let node = sandbox.registry().read("/zms/topic/orders").await.unwrap().unwrap();
     sandbox.registry().set("/zms/topic/orders", "{".into(), node.version).await.unwrap();
     eventually("the route is stale", || !zms.health().stale.is_empty()).await;
-    for release in SINCE_0_1_1 {
-        let sample = fixture(release, "health-lists.json");
-        assert_eq!(missing_keys(&sample["stale"], &json!(zms.health())["stale"]), Vec::<String>::new());
-    }
+    let missing = missing_keys(&sample("health-lists")["stale"], &json!(zms.health())["stale"]);
+    assert_eq!(missing, Vec::<String>::new());
 }
 
 #[tokio::test]
@@ -147,7 +140,7 @@ async fn variants_with_fields_keep_their_keys() {
         "MoveWait": [MigrationWait::Nothing, MigrationWait::Target],
         "Ending": [MigrationOutcome::Moved(cluster), MigrationOutcome::Aborted(Some(String::new()))],
     });
-    assert_keys(RELEASES, "variants", || variants.clone()).await;
+    assert_keys("variants", || variants.clone()).await;
 }
 
 #[test]
@@ -185,11 +178,12 @@ fn unit_variants_keep_their_names() {
         json!([Answer::Given, Answer::Awaited, Answer::NotNeeded, Answer::Impossible]),
         json!(["given", "awaited", "notNeeded", "impossible"])
     );
+    assert_eq!(json!([Kind::Undecodable, Pause::Barrier]), json!(["undecodable", "barrier"]));
     assert_eq!(json!([Role::Producer, MigrationOutcome::NothingToDo]), json!(["producer", "nothingToDo"]));
 }
 
 #[test]
-fn unit_variants_added_in_0_1_1_keep_their_names() {
+fn the_states_of_failover_and_reopening_keep_their_names() {
     use FailoverState::{Draining, FailingBack, FailingOver, Protected, Unprotected, Waiting};
 
     assert_eq!(
@@ -200,14 +194,10 @@ fn unit_variants_added_in_0_1_1_keep_their_names() {
         json!([ReopenOutcome::Reopened, ReopenOutcome::AlreadyOpen, ReopenOutcome::TopicMissing]),
         json!(["reopened", "alreadyOpen", "topicMissing"])
     );
-    assert_eq!(
-        json!([PersistentFailureKind::Undecodable, PauseReason::Barrier]),
-        json!(["undecodable", "barrier"])
-    );
 }
 
 #[test]
-fn variants_added_in_0_1_3_keep_their_names() {
+fn the_variants_of_retries_keep_their_names() {
     assert_eq!(json!(PauseReason::NotDue), "notDue");
     let cause = json!(Cause::RetryTopic { reason: "unreadable".to_owned() });
     assert_eq!(cause["cause"], "retryTopic");

@@ -2,12 +2,12 @@
 //! `commands` has its other tests.
 
 mod clusters;
-mod compatibility;
 mod continued_drains;
 mod dead_groups;
 mod escaping;
 mod getting_started;
 mod identities;
+mod json_keys;
 mod lifecycle;
 mod losses;
 mod odd_groups;
@@ -19,4 +19,6 @@ mod plain_states;
 mod secrets;
 mod secured;
 mod serve;
+mod stored_data;
 mod topic_configs;
+mod transcript;

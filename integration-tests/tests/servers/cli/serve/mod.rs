@@ -1,4 +1,4 @@
-//! The compatibility and the safety of the responses of `zmsctl serve`.
+//! The JSON keys and the safety of the responses of `zmsctl serve`.
 
-mod compatibility;
+mod json_keys;
 mod safety;
