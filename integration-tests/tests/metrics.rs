@@ -19,9 +19,6 @@ use zms_integration_tests::{
 };
 use zms_sdk::{Delivery, Message, testing::Sandbox};
 
-/// Kind, unit and labels of a metric, each as the document writes it.
-type Described = BTreeMap<String, (String, BTreeSet<String>)>;
-
 #[derive(Clone, Default)]
 struct TestRecorder(Arc<Mutex<Inner>>);
 
@@ -125,15 +122,6 @@ impl Recorder for TestRecorder {
     fn register_histogram(&self, key: &Key, _: &Metadata<'_>) -> Histogram {
         Histogram::from_arc(self.series(key))
     }
-}
-
-fn table(text: &str) -> Described {
-    let rows = text.lines().filter(|line| line.starts_with("| `zms.") || line.starts_with("| `messaging."));
-    let cells = rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>());
-    let labels = |cell: &str| cell.split('`').skip(1).step_by(2).map(ToOwned::to_owned).collect();
-    cells
-        .map(|cells| (cells[1].trim_matches('`').to_owned(), (cells[2].to_owned(), labels(cells[3]))))
-        .collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]

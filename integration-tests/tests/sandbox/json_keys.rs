@@ -12,8 +12,8 @@ use zms_sdk::{
     ClusterName, Message, Outcome, RetryPolicy,
     consumer::Ordering,
     migration::{
-        Answer, DrainProgress, FailoverState, MigrationOptions, MigrationOutcome, ReopenOutcome, Role,
-        TopicDrain, TopicState,
+        AckStatus, ClientRole, DrainProgress, FailoverState, MigrationOptions, MigrationOutcome,
+        ReopenOutcome, TopicDrain, TopicState,
     },
     spi::{Registry, SessionState},
     status::{Cause, Health, MigrationWait, PauseReason, PersistentFailureKind, State},
@@ -50,12 +50,12 @@ async fn inspection_and_progress_keep_their_keys() {
     let billing = billing.handle_blocking(|_| Outcome::Retry).await.unwrap();
     billing.ready().await.unwrap();
     let topic = "orders".parse().unwrap();
-    let _migration = sandbox.moves().start(&topic, MigrationOptions::to("b".parse().unwrap()));
+    let _migration = sandbox.migrator().start(&topic, MigrationOptions::to("b".parse().unwrap()));
     eventually("the group drains", || billing.inspect().moving.is_some_and(|view| view.phase == "drain"))
         .await;
     assert_keys("inspection", || json!(billing.inspect())).await;
 
-    let progress = sandbox.moves().status(&topic).await.unwrap().unwrap();
+    let progress = sandbox.migrator().status(&topic).await.unwrap().unwrap();
     let states = [TopicState::Waiting, TopicState::Moving(Box::new(progress))];
     let drain =
         DrainProgress { topics: states.map(|state| TopicDrain { topic: topic.clone(), state }).into() };
@@ -175,11 +175,14 @@ fn unit_variants_keep_their_names() {
         json!(["disconnected", "connected", "closed"])
     );
     assert_eq!(
-        json!([Answer::Given, Answer::Awaited, Answer::NotNeeded, Answer::Impossible]),
+        json!([AckStatus::Given, AckStatus::Awaited, AckStatus::NotNeeded, AckStatus::Impossible]),
         json!(["given", "awaited", "notNeeded", "impossible"])
     );
     assert_eq!(json!([Kind::Undecodable, Pause::Barrier]), json!(["undecodable", "barrier"]));
-    assert_eq!(json!([Role::Producer, MigrationOutcome::NothingToDo]), json!(["producer", "nothingToDo"]));
+    assert_eq!(
+        json!([ClientRole::Producer, MigrationOutcome::NothingToDo]),
+        json!(["producer", "nothingToDo"])
+    );
 }
 
 #[test]

@@ -11,8 +11,6 @@ mod admin;
 mod assignor;
 mod broker;
 mod cluster;
-#[cfg(test)]
-mod compatibility;
 mod config;
 mod connection;
 mod consumer;
@@ -29,6 +27,8 @@ mod producer;
 mod protocol;
 mod replication;
 mod route;
+#[cfg(test)]
+mod stored_data;
 mod table;
 #[cfg(feature = "ssl")]
 mod tls;
