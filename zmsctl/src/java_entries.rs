@@ -10,6 +10,7 @@ use zms_sdk::{
     admin::{Admin, AdminError, EntryName, Format},
 };
 
+use crate::ops::migration::remedy;
 use crate::{
     args::{ForceArgs, FormatArg},
     error::CommandError,
@@ -109,11 +110,7 @@ pub(crate) async fn warn(admin: &Admin, entries: impl IntoIterator<Item = EntryN
     let check = async |entry: EntryName| match admin.check_java(&entry).await {
         Ok(checks) => {
             for check in checks {
-                note(&format!(
-                    "warning: {entry}: {}; fix: `{}`",
-                    check.detail,
-                    check.remedy.unwrap_or_default()
-                ));
+                note(&format!("warning: {entry}: {}; fix: `{}`", check.detail, remedy::of(&check)));
             }
         }
         Err(error) => {

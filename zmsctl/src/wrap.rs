@@ -21,7 +21,7 @@ pub(crate) fn hanging(prefix: &str, text: &str) -> String {
 }
 
 /// Splits a remedy into its sentence and the command at its end. Either may be empty.
-pub(crate) fn split_command(text: &str) -> (&str, &str) {
+fn split_command(text: &str) -> (&str, &str) {
     if text.starts_with("zmsctl ") {
         return ("", text);
     }

@@ -1,8 +1,7 @@
 //! Displays the progress of a cluster drain.
 
 use std::{
-    cell::LazyCell,
-    collections::{BTreeMap, BTreeSet, HashMap, HashSet},
+    collections::{BTreeMap, HashMap, HashSet},
     io::{self, IsTerminal},
     time::{Duration, Instant},
 };
@@ -24,10 +23,12 @@ use crate::{
     context::Output,
     ops::migration::{
         drain_result::{TopicCounts, copy_of},
-        progress,
+        likeness::Likeness,
+        progress::{self, Wait},
+        remedy,
     },
     output::print::note,
-    text::{details::is_verbose, escape, fold::shape, sanitize},
+    text::{details::is_verbose, escape, sanitize},
     wrap,
 };
 
@@ -50,38 +51,40 @@ pub(super) enum DrainDisplay {
 /// Since when each topic has waited for each cause.
 #[derive(Default)]
 pub(super) struct Waits {
-    since: HashMap<(TopicName, String), Instant>,
-    printed: HashSet<String>,
+    since: HashMap<(TopicName, Likeness), Instant>,
+    printed: HashSet<Likeness>,
     failed: HashSet<TopicName>,
 }
 
 impl Waits {
     /// Describes each kind of failure once, because the report may be hours away.
     fn new_failures(&mut self, progress: &DrainProgress) -> Vec<String> {
-        let names = LazyCell::new(|| progress.topics.iter().map(|it| it.topic.as_str()).collect());
         let mut lines = Vec::new();
         for TopicDrain { topic, state } in &progress.topics {
             if let TopicState::Failed(error) = state
                 && self.failed.insert(topic.clone())
-                && self.printed.insert(shape(&error.to_string(), &names))
+                && self.printed.insert(Likeness::of_error(error))
             {
-                lines.push(wrap::hanging("  failed: ", &sanitize(&format!("{topic}: {error}"))));
+                lines.push(wrap::hanging(
+                    "  failed: ",
+                    &sanitize(&format!("{topic}: {}", remedy::in_error(error))),
+                ));
             }
         }
         lines
     }
 
     /// Returns the blockers that have lasted, each with its topic.
-    fn notable<'a>(&mut self, progress: &'a DrainProgress) -> Vec<(&'a str, String)> {
+    fn notable<'a>(&mut self, progress: &'a DrainProgress) -> Vec<(&'a str, Wait)> {
         let mut before = std::mem::take(&mut self.since);
         let mut notable = Vec::new();
         for drained in &progress.topics {
             let TopicState::Moving(migration) = &drained.state else { continue };
-            for blocker in progress::blockers(migration) {
-                let key = (drained.topic.clone(), shape(&blocker, &BTreeSet::new()));
+            for wait in progress::own_waits(migration) {
+                let key = (drained.topic.clone(), wait.cause.clone());
                 let since = before.remove(&key).unwrap_or_else(Instant::now);
                 if self.since.entry(key).or_insert(since).elapsed() >= NOTABLE_WAIT {
-                    notable.push((drained.topic.as_str(), blocker));
+                    notable.push((drained.topic.as_str(), wait));
                 }
             }
         }
@@ -212,7 +215,7 @@ pub(crate) fn changes(
             }
             TopicState::Moving(progress) => progress.phase.to_string(),
             TopicState::Ended(report) => report::summary(report),
-            TopicState::Failed(error) => format!("failed: {error}"),
+            TopicState::Failed(error) => format!("failed: {}", remedy::in_error(error)),
         };
         // A copy gets one line for each tenth.
         let copy = copy_of(&topic.state);

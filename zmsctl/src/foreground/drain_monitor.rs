@@ -21,7 +21,7 @@ use crate::{
     context::Output,
     error::CommandError,
     exit::Exit,
-    ops::migration::{checklist::Checklist, drain_result::TopicCounts},
+    ops::migration::{checklist::Checklist, drain_result::TopicCounts, remedy},
     output::view::table,
     signal::Interrupt,
     text::{sanitize, topics_in_place},
@@ -172,7 +172,7 @@ pub(crate) fn row(topic: &TopicDrain) -> Value {
             _ => ("not migrated", report::summary(report)),
         },
         TopicState::Failed(error @ MigrationError::Unverified { .. }) => {
-            ("unverified", sanitize(&error.to_string()))
+            ("unverified", sanitize(&remedy::in_error(error)))
         }
         TopicState::Failed(error) => ("failed", sanitize(&error.to_string())),
     };

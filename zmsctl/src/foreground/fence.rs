@@ -1,7 +1,7 @@
 //! Adds what only the registry knows to the report of a completed migration: the old cluster's write fence, the
 //! instances that have delayed the cutover, and the plain clients.
 
-use std::{collections::BTreeSet, fmt::Write as _};
+use std::fmt::Write as _;
 
 use futures_util::{StreamExt, stream};
 use serde_json::Value;
@@ -25,22 +25,29 @@ use crate::{
     text::{
         details::is_verbose,
         first_few,
-        fold::{LINE_OF_NAMES, by_key, names_within, shape},
-        sanitize,
+        fold::{LINE_OF_NAMES, by_key, names_within},
+        plural, sanitize,
     },
     wrap,
 };
 
-const LATE_WRITES: &str = "late writes to";
-
-/// For the report of one topic.
-pub(crate) async fn add_to_report(context: &Context, topic: &TopicName, mut view: View) -> View {
+/// For the report of one topic. With `accepts_stragglers`, the command has not waited for late messages.
+pub(crate) async fn add_to_report(
+    context: &Context,
+    topic: &TopicName,
+    accepts_stragglers: bool,
+    mut view: View,
+) -> View {
     let has_moved = matches!(&view, View::Report { value, .. } if value["ending"].get("moved").is_some());
-    // Only stored final offsets prove the count. Another operator may have used `--accept-stragglers`.
-    if has_moved && last_move(context, topic).await.is_none_or(|last| last.final_to.is_empty()) {
-        super::report::mark_unchecked(&mut view);
-    }
     if has_moved && let View::Report { value, text, .. } = &mut view {
+        // Only stored final offsets prove the count. Another operator may have used `--accept-stragglers`.
+        let is_checked = !accepts_stragglers
+            && last_move(context, topic).await.is_some_and(|last| !last.final_to.is_empty());
+        // A partition increase that has failed its verification has no report.
+        if !text.is_empty() {
+            let count = value["stragglers"].as_u64().filter(|_| is_checked);
+            let _ = writeln!(text, "  {:18} {}", "late messages", late_messages(count));
+        }
         let (kind, delayed_by) = read(context, topic).await;
         if !delayed_by.is_empty() {
             let _ = writeln!(text, "  {:18} {}", "delayed by", sanitize(&delayed_by.join(", ")));
@@ -78,10 +85,9 @@ pub(crate) async fn add_to_drain_report(context: &Context, drain: &DrainProgress
     let reads: Vec<_> =
         moved.map(|(row, report)| add_to_row(context, migrator.as_ref(), report, row)).collect();
     let (remarks, states): (Vec<_>, Vec<_>) = stream::iter(reads).buffered(CONCURRENCY).unzip().await;
-    let topics = drain.topics.iter().map(|drained| drained.topic.as_str()).collect();
-    for alike in by_key(remarks.into_iter().flatten(), |remark: &Remark<'_>| remark.key(&topics)) {
+    for alike in by_key(remarks.into_iter().flatten(), Remark::key) {
         let names = names_within(alike.iter().map(|remark| remark.topic.as_str()), LINE_OF_NAMES);
-        let Remark { subject, text: remark, .. } = &alike[0];
+        let (subject, remark) = (alike[0].about.subject(), &alike[0].text);
         let _ = writeln!(text, "{}", wrap::hanging("", &format!("{subject} {names}: {remark}")));
     }
     text.push_str(&migration::plain_groups::folded("", &states.concat()));
@@ -90,16 +96,46 @@ pub(crate) async fn add_to_drain_report(context: &Context, drain: &DrainProgress
 
 /// A sentence about one topic.
 struct Remark<'a> {
-    subject: &'static str,
+    about: About,
     topic: &'a TopicName,
     text: String,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum About {
+    Delay,
+    SkippedGroups,
+    LateWrites,
+    PlainProducers,
+    Fence(Option<FenceKind>),
+    PlainGroups,
+}
+
 impl Remark<'_> {
-    /// The offsets of late writes differ, so each topic keeps its line.
-    fn key(&self, topics: &BTreeSet<&str>) -> (&'static str, String) {
-        let is_unique = self.subject == LATE_WRITES || is_verbose();
-        (self.subject, if is_unique { self.topic.to_string() } else { shape(&self.text, topics) })
+    /// Returns a key that is equal for the remarks which share a line.
+    fn key(&self) -> (About, String) {
+        let distinction = match self.about {
+            _ if is_verbose() => self.topic.to_string(),
+            // Equal offsets in two topics are a coincidence.
+            About::LateWrites => self.topic.to_string(),
+            // The sentence has a command for the topic, and otherwise depends only on the fence.
+            About::Fence(_) => String::new(),
+            _ => self.text.clone(),
+        };
+        (self.about, distinction)
+    }
+}
+
+impl About {
+    fn subject(self) -> &'static str {
+        match self {
+            Self::Delay => "the cutover of",
+            Self::SkippedGroups => "skipped groups of",
+            Self::LateWrites => "late writes to",
+            Self::PlainProducers => "plain producers of",
+            Self::Fence(_) => "write fence of",
+            Self::PlainGroups => "plain groups of",
+        }
     }
 }
 
@@ -112,29 +148,29 @@ async fn add_to_row<'a>(
 ) -> (Vec<Remark<'a>>, Vec<HandOver>) {
     let topic = &report.topic;
     let mut remarks = Vec::new();
-    let mut remark = |subject, text| remarks.push(Remark { subject, topic, text });
+    let mut remark = |about, text| remarks.push(Remark { about, topic, text });
     let (kind, delayed_by) = read(context, topic).await;
     if !delayed_by.is_empty() {
-        remark("the cutover of", format!("was delayed by {}", delayed_by.join(", ")));
+        remark(About::Delay, format!("was delayed by {}", delayed_by.join(", ")));
         row["delayedBy"] = delayed_by.into();
     }
     if !report.skipped.is_empty() {
         let groups: Vec<_> = report.skipped.iter().map(GroupName::as_str).collect();
-        remark("skipped groups of", format!("the backlog of {} stays unread", first_few(&groups)));
+        remark(About::SkippedGroups, format!("the backlog of {} stays unread", first_few(&groups)));
     }
     if let Some(writes) = late_writes(context, topic).await {
-        remark(LATE_WRITES, writes);
+        remark(About::LateWrites, writes);
     }
     if report.stragglers > 0 || accepts_stranded_producers(context, topic).await {
-        remark("plain producers of", effect_on_producers(kind).to_owned());
+        remark(About::PlainProducers, effect_on_producers(kind).to_owned());
     }
     row["fence"] = name(kind).into();
     if matches!(kind, None | Some(FenceKind::Unfenced)) {
-        remark("write fence of", describe(kind, topic));
+        remark(About::Fence(kind), describe(kind, topic));
     }
     let Some(migrator) = migrator else { return (remarks, Vec::new()) };
     let states = plain_groups::add_to_value(migrator, topic, row).await;
-    let states = states.map_err(|error| remark("plain groups of", format!("unknown: {error}")));
+    let states = states.map_err(|error| remark(About::PlainGroups, format!("unknown: {error}")));
     (remarks, states.unwrap_or_default())
 }
 
@@ -165,6 +201,14 @@ async fn accepts_stranded_producers(context: &Context, topic: &TopicName) -> boo
 
 async fn record(context: &Context, topic: &TopicName) -> Option<Record> {
     context.admin().await.ok()?.migration(topic).await.ok()?
+}
+
+fn late_messages(count: Option<u64>) -> String {
+    match count {
+        None => "not checked; unread and late messages on the old cluster may never be consumed".to_owned(),
+        Some(0) => "none seen".to_owned(),
+        Some(count) => format!("{} reached the old cluster after the cutover", plural(count, "message")),
+    }
 }
 
 fn effect_on_producers(kind: Option<FenceKind>) -> &'static str {

@@ -2,11 +2,13 @@
 
 use std::fmt::Write as _;
 
-use zms_sdk::migration::{Check, CheckStatus, Risk};
+use zms_sdk::migration::{Check, CheckStatus, Remedy, Risk};
 
 use super::plan::Plan;
 use crate::{
-    command_line::without_plan, ops::migration::checklist::limits, output::view::View, wrap::split_command,
+    command_line::without_plan,
+    ops::migration::{checklist::limits, remedy},
+    output::view::View,
 };
 
 pub(crate) fn add<'a>(mut view: View, plans: impl IntoIterator<Item = &'a Plan>) -> View {
@@ -22,14 +24,11 @@ pub(crate) fn add<'a>(mut view: View, plans: impl IntoIterator<Item = &'a Plan>)
 /// Suggests no flag that accepts a loss, and no migration that has not been planned.
 fn describe(blocks: &[Check]) -> String {
     let Some(block) = blocks.iter().find(|check| check.risk != Some(Risk::ConsumerRestarts)) else {
-        return format!("Next: {}", without_plan(if blocks.is_empty() { "" } else { "--accept-restarts" }));
+        let flag = remedy::override_flag(Risk::ConsumerRestarts).filter(|_| !blocks.is_empty());
+        return format!("Next: {}", without_plan(flag.unwrap_or_default()));
     };
-    match split_command(block.remedy.as_deref().unwrap_or_default()) {
-        ("", remedy) if remedy.starts_with("zmsctl topic migrate ") => {
-            // Topics whose names start with a dash follow the options.
-            let (command, topics) = remedy.split_at(remedy.find(" -- ").unwrap_or(remedy.len()));
-            format!("Next: {command} --plan{topics}")
-        }
+    match &block.remedy {
+        Some(Remedy::Migrate(migration)) => format!("Next: {}", remedy::command(migration).fixed("--plan")),
         _ => format!("Next, after you have resolved each block: {}", without_plan("--plan")),
     }
 }

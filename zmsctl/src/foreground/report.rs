@@ -13,8 +13,6 @@ use crate::{
     text::{plural, sanitize},
 };
 
-const LATE_MESSAGES: &str = "late messages";
-
 /// Returns the report, which is a failure unless the outcome is the expected one.
 pub(crate) fn view(report: &MigrationReport, is_expected: bool) -> View {
     let failure =
@@ -59,22 +57,9 @@ pub(crate) fn text(report: &MigrationReport) -> String {
         for group in &report.skipped {
             line("group skipped", format!("{group}: its backlog on the old cluster stays unread"));
         }
-        if let MigrationOutcome::Moved(_) = report.ending {
-            line(LATE_MESSAGES, stragglers(report.stragglers));
-        }
     }
     lines.push(String::new());
     lines.join("\n")
-}
-
-/// Replaces the report's last line, on late messages, after `--accept-stragglers` has skipped the wait for them.
-pub(crate) fn mark_unchecked(view: &mut View) {
-    if let View::Report { text, .. } = view
-        && let Some(start) = text.rfind(&format!("\n  {LATE_MESSAGES}"))
-    {
-        let consequence = "not checked; unread and late messages on the old cluster may never be consumed";
-        text.replace_range(start.., &format!("\n  {LATE_MESSAGES:18} {consequence}\n"));
-    }
 }
 
 pub(super) fn pauses(report: &MigrationReport) -> String {
@@ -85,13 +70,6 @@ pub(super) fn pauses(report: &MigrationReport) -> String {
         format!(
             "{times}; a pause was not measured, because the registry was unavailable or it began before this run"
         )
-    }
-}
-
-fn stragglers(number: u64) -> String {
-    match number {
-        0 => "none seen".to_owned(),
-        _ => format!("{} reached the old cluster after the cutover", plural(number, "message")),
     }
 }
 

@@ -9,7 +9,11 @@ use zms_sdk::{
 
 use super::report;
 use crate::{
-    error::CommandError, exit::Exit, ops::migration::checklist::Checklist, output::view::View, text::sanitize,
+    error::CommandError,
+    exit::Exit,
+    ops::migration::{checklist::Checklist, remedy},
+    output::view::View,
+    text::sanitize,
 };
 
 pub(crate) fn unverified(report: &MigrationReport, failures: Vec<Check>) -> View {
@@ -26,7 +30,8 @@ pub(crate) fn failure(topic: &TopicName, checks: &[Check]) -> CommandError {
     let mut lines = vec![format!("{topic} has {verb}, but failed verification:")];
     for check in checks.iter().filter(|check| check.status == CheckStatus::Block) {
         lines.push(format!("  {}", sanitize(&check.detail)));
-        lines.extend(check.remedy.iter().map(|remedy| format!("    do: {}", sanitize(remedy))));
+        lines
+            .extend(check.remedy.iter().map(|remedy| format!("    do: {}", sanitize(&remedy::text(remedy)))));
     }
     lines.extend((!is_growth).then(|| format!("  check again: {}", zmsctl!("migrate verify {}", topic))));
     CommandError::WithCode { message: lines.join("\n"), code: Exit::Unverified }

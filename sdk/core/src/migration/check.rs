@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use super::{Cause, Remedy};
+
 /// The result of one preflight check.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
@@ -10,10 +12,12 @@ pub struct Check {
     pub name: &'static str,
     /// The verdict.
     pub status: CheckStatus,
-    /// A human-readable description of the finding.
+    /// The kind of finding, for programs.
+    pub cause: Cause,
+    /// The finding in a sentence, for people. Its wording may change in any release.
     pub detail: String,
     /// The fix. Present unless the check passed.
-    pub remedy: Option<String>,
+    pub remedy: Option<Remedy>,
     /// The risk that an operator can accept to override a block.
     pub risk: Option<Risk>,
     /// The facts that this check cannot cover, because brokers do not report them.
@@ -73,27 +77,35 @@ pub enum Risk {
 impl Check {
     /// Creates a result with [`CheckStatus::Pass`].
     pub fn pass(name: &'static str, detail: impl Into<String>) -> Self {
-        Self { name, status: CheckStatus::Pass, detail: detail.into(), remedy: None, risk: None, limit: None }
+        Self {
+            name,
+            status: CheckStatus::Pass,
+            cause: Cause::Other,
+            detail: detail.into(),
+            remedy: None,
+            risk: None,
+            limit: None,
+        }
     }
 
     /// Creates a result with [`CheckStatus::Warn`].
-    pub fn warn(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub fn warn(name: &'static str, detail: impl Into<String>, remedy: impl Into<Remedy>) -> Self {
         Self { status: CheckStatus::Warn, remedy: Some(remedy.into()), ..Self::pass(name, detail) }
     }
 
     /// Creates a result with [`CheckStatus::Unknown`].
-    pub fn unknown(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub fn unknown(name: &'static str, detail: impl Into<String>, remedy: impl Into<Remedy>) -> Self {
         Self { status: CheckStatus::Unknown, ..Self::warn(name, detail, remedy) }
     }
 
     /// Creates a result with [`CheckStatus::Block`].
-    pub fn block(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub fn block(name: &'static str, detail: impl Into<String>, remedy: impl Into<Remedy>) -> Self {
         Self { status: CheckStatus::Block, ..Self::warn(name, detail, remedy) }
     }
 
     /// Creates the result for a read that has failed. It is unknown until
     /// [`require_read`](Self::require_read) makes it a block.
-    pub fn unread(name: &'static str, detail: impl Into<String>, remedy: impl Into<String>) -> Self {
+    pub fn unread(name: &'static str, detail: impl Into<String>, remedy: impl Into<Remedy>) -> Self {
         Self::unknown(name, detail, remedy).unless_accepted(Risk::Unchecked)
     }
 
@@ -115,10 +127,29 @@ impl Check {
         Self { limit: Some(limit), ..self }
     }
 
+    /// Sets the [`cause`](Self::cause).
+    #[must_use]
+    pub fn because(self, cause: Cause) -> Self {
+        Self { cause, ..self }
+    }
+
+    /// Returns the text of the remedy, which is empty if the check has passed.
+    pub fn advice(&self) -> String {
+        self.remedy.as_ref().map_or_default(Remedy::to_string)
+    }
+
     /// Lets an operator override this block by accepting `risk`.
     #[must_use]
     pub fn unless_accepted(self, risk: Risk) -> Self {
         Self { risk: Some(risk), ..self }
+    }
+}
+
+impl fmt::Display for Check {
+    /// Writes the finding, followed by its remedy.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.detail)?;
+        self.remedy.iter().try_for_each(|remedy| write!(f, " (do: {remedy})"))
     }
 }
 

@@ -41,6 +41,7 @@ mod ack;
 mod acked_ranges;
 mod attempts;
 mod barrier;
+mod cause;
 mod check;
 mod codec;
 #[cfg(test)]
@@ -65,6 +66,7 @@ mod phase;
 mod producer;
 mod record;
 pub mod registration;
+mod remedy;
 pub mod restore;
 mod rollback;
 mod view;
@@ -77,6 +79,7 @@ pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
 pub use acked_ranges::AckedRanges;
 pub use barrier::{Barrier, ConsumerBarriers};
+pub use cause::Cause;
 pub use check::{Check, CheckStatus, Risk};
 pub use codec::OtherFields;
 pub use consumers::ObservedConsumers;
@@ -90,6 +93,7 @@ pub use coordinator::{
 pub use coordinator::{ClosingWaits, TimerReason};
 pub use deletion_lock::DeletionLock;
 pub use growth::{GrowRequest, Growth};
+pub use remedy::{JointMigration, Remedy};
 
 pub use copy::{CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};

@@ -45,9 +45,7 @@ pub enum MigrationError {
 }
 
 fn findings(failures: &[Check]) -> String {
-    let finding =
-        |check: &Check| format!("{} (do: {})", check.detail, check.remedy.as_deref().unwrap_or_default());
-    failures.iter().map(finding).collect::<Vec<_>>().join("; ")
+    failures.iter().map(Check::to_string).collect::<Vec<_>>().join("; ")
 }
 
 fn join(blockers: &[Blocker]) -> String {

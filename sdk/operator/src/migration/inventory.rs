@@ -171,7 +171,7 @@ impl GroupScan {
             let mut check =
                 unreadable("consumers", &format!("the groups {}", first_few(&names)), cluster, &error);
             if error.kind == FailureKind::Denied {
-                check.remedy = Some(grant_describe("groups", cluster));
+                check.remedy = Some(grant_describe("groups", cluster).into());
             }
             self.unknown.push(check);
         }

@@ -106,8 +106,8 @@ mod wake;
 mod write_fence;
 
 pub use zms_core::migration::{
-    AclGrant, AclOperation, Blocker, Check, CheckStatus, CoordinatorConfig, FenceKind, MigrationPlan, Mode,
-    PastOutcome, Phase, Risk, SafetyOverrides, StoppedMigration, Warning,
+    AclGrant, AclOperation, Blocker, Cause, Check, CheckStatus, CoordinatorConfig, FenceKind, JointMigration,
+    MigrationPlan, Mode, PastOutcome, Phase, Remedy, Risk, SafetyOverrides, StoppedMigration, Warning,
     failover::{ClusterState, FailoverPolicy},
 };
 // Released here, but no operator API mentions them.

@@ -11,7 +11,7 @@ use tokio::{
 };
 use zms_core::{
     metadata::name::TopicName,
-    migration::{Blocker, Check, Phase},
+    migration::{Blocker, Check, Phase, Remedy},
     text::escaped,
 };
 
@@ -361,5 +361,5 @@ fn left_behind(topic: &TopicName, mut blockers: Vec<Blocker>) -> MigrationError 
 /// Returns the check that keeps a topic beside a parent which does not migrate.
 pub(super) fn held_by(topic: &TopicName, parent: &TopicName) -> Check {
     let detail = format!("{topic} must migrate together with {parent}, which does not move");
-    Check::block("linked-topics", detail, format!("resolve the blocking checks of {parent}"))
+    Check::block("linked-topics", detail, Remedy::ResolveBlocksOf(vec![parent.clone()]))
 }

@@ -2,7 +2,11 @@
 
 use std::fmt::Display;
 
-use zms_core::{metadata::name::ClusterName, migration::Check, zmsctl};
+use zms_core::{
+    metadata::name::ClusterName,
+    migration::{Cause, Check},
+    zmsctl,
+};
 
 use crate::engine::{EngineError, FailureKind};
 
@@ -13,6 +17,11 @@ pub(super) trait ReadError: Display {
     fn is_withheld(&self) -> bool {
         false
     }
+
+    /// Returns the cause of a check that lacks a fact of `cluster` for this reason.
+    fn cause(&self, cluster: &ClusterName) -> Cause {
+        Cause::FailedRead(cluster.clone())
+    }
 }
 
 impl ReadError for String {}
@@ -20,6 +29,14 @@ impl ReadError for String {}
 impl ReadError for EngineError {
     fn is_withheld(&self) -> bool {
         matches!(self.kind, FailureKind::Denied | FailureKind::Unsuited)
+    }
+
+    fn cause(&self, cluster: &ClusterName) -> Cause {
+        match self.kind {
+            FailureKind::Unreachable => Cause::Outage(cluster.clone()),
+            _ if self.is_withheld() => Cause::Other,
+            _ => Cause::FailedRead(cluster.clone()),
+        }
     }
 }
 
@@ -31,6 +48,7 @@ pub(super) fn unreadable(
 ) -> Check {
     let check = if error.is_withheld() { Check::unknown } else { Check::unread };
     check(name, format!("cannot read {subject} on {cluster}: {error}"), doctor(cluster))
+        .because(error.cause(cluster))
 }
 
 pub(super) fn doctor(cluster: &ClusterName) -> String {

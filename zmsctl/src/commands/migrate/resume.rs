@@ -21,7 +21,6 @@ use crate::{
         fence,
         monitor::{Expected, monitor_all},
         options::{self, TimingArgs},
-        report,
     },
     ops::migration::continuation::{self, Abort, Resumption},
     output::{print::note, view::View},
@@ -83,11 +82,8 @@ impl RunArgs {
         };
         let monitored =
             monitor_all(&self.topic, run, Interrupt::install()?, Expected::Migrated, context.output());
-        let (mut view, others) = Box::pin(monitored).await?;
-        if accept_stragglers {
-            report::mark_unchecked(&mut view);
-        }
-        let view = fence::add_to_report(context, &self.topic, view).await;
+        let (view, others) = Box::pin(monitored).await?;
+        let view = fence::add_to_report(context, &self.topic, accept_stragglers, view).await;
         Ok(others.add_to_report(context, &self.topic, view).await)
     }
 

@@ -70,7 +70,7 @@ fn drain_text(drain: &DrainStatus, running: &[MigrationProgress]) -> String {
     let own =
         running.iter().filter(|progress| drain.running.iter().any(|name| name == progress.topic.as_str()));
     let blockers =
-        own.flat_map(|it| progress::blockers(it).into_iter().map(|text| (it.topic.as_str(), text)));
+        own.flat_map(|it| progress::own_waits(it).into_iter().map(|wait| (it.topic.as_str(), wait)));
     let mut lines = vec![
         sanitize(&format!("drain of {} with {}", drain.cluster, drain.job.options.join(" "))),
         format!("  [{:BAR_WIDTH$}] {}", "=".repeat(filled), drain.counts()),

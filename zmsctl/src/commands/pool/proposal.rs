@@ -7,10 +7,7 @@ use zms_sdk::{ClusterName, TopicName, migration::CheckStatus};
 
 use crate::{
     ops::{
-        migration::{
-            checklist::{Checklist, remedy},
-            digest::Digest,
-        },
+        migration::{checklist::Checklist, digest::Digest, remedy},
         placement::{
             LoadRow,
             rebalance::{FormerCopies, Rebalance},
@@ -61,7 +58,7 @@ impl Proposal {
         }
         text += &warnings(plan);
         for (topic, check) in &checked.blocked {
-            let remedy = remedy(check).unwrap_or_default();
+            let remedy = remedy::with_override(check).unwrap_or_default();
             let _ = writeln!(text, "{}", sanitize(&format!("{topic} stays: {}; do: {remedy}", check.detail)));
         }
         if !unused.is_empty() {

@@ -77,7 +77,7 @@ impl MigrateArgs {
             Err(CommandError::Refused(reason)) => return Err(self.refusal(context, reason).await),
             result => result?,
         };
-        let report = crate::foreground::fence::add_to_report(context, &self.name, report).await;
+        let report = crate::foreground::fence::add_to_report(context, &self.name, false, report).await;
         Ok(others.add_to_report(context, &self.name, report).await)
     }
 

@@ -27,7 +27,7 @@ use crate::{
         follow::{Followed, Follower, PAUSED, STOP_TIMEOUT},
         monitor::{pauses_producers, refused},
     },
-    ops::migration::{checklist::Checklist, request::has_succeeded},
+    ops::migration::{checklist::Checklist, remedy, request::has_succeeded},
     output::{print::note, view::View},
     text::sanitize,
 };
@@ -247,7 +247,7 @@ impl Run {
             TopicState::Failed(error @ MigrationError::Refused(_)) => {
                 refused(name, error.clone()).to_string()
             }
-            TopicState::Failed(error) => sanitize(&format!("{name}: {error}")),
+            TopicState::Failed(error) => sanitize(&format!("{name}: {}", remedy::in_error(error))),
         }
     }
 }

@@ -6,6 +6,7 @@ use zms_sdk::admin::{Admin, AdminError, EntryName, Format};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::ops::CONCURRENCY;
+use crate::ops::migration::remedy;
 
 pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     // A JSON topic or group is reported only if its cluster is not: that is the first entry to convert.
@@ -41,6 +42,7 @@ async fn check_entry(admin: &Admin, entry: EntryName) -> Vec<Finding> {
 }
 
 fn finding(subject: String, check: Check) -> Finding {
+    let action = format!("`{}`", remedy::of(&check));
     let finding = match (check.name, check.status) {
         ("console-access", _) => {
             Finding::note(subject, check.detail).means("edits in the console fail; zmsctl works")
@@ -53,5 +55,5 @@ fn finding(subject: String, check: Check) -> Finding {
         _ => Finding::warning(subject, check.detail)
             .means("this is harmless if no Java service of ZMS needs the entry"),
     };
-    finding.action(format!("`{}`", check.remedy.unwrap_or_default()))
+    finding.action(action)
 }

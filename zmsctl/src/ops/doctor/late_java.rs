@@ -4,6 +4,7 @@ use futures_util::{StreamExt, stream};
 use zms_sdk::{TopicName, admin::Format, migration::Check};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
+use crate::ops::migration::remedy;
 use crate::{context::Context, error::CommandError, ops::CONCURRENCY};
 
 pub(super) async fn check(
@@ -19,9 +20,9 @@ pub(super) async fn check(
     let topics: Vec<_> = moved.filter_map(|(name, _)| TopicName::new(name).ok()).collect();
     let checks = stream::iter(topics).map(|topic| async move {
         let finding = |check: Check| {
-            Finding::warning(format!("topic {topic}"), check.detail)
+            Finding::warning(format!("topic {topic}"), &check.detail)
                 .means("the sends of such a producer fail or reach no group, and such a consumer receives nothing")
-                .action(check.remedy.unwrap_or_default())
+                .action(remedy::of(&check))
         };
         Ok(migrator.check_java_clients(&topic).await?.into_iter().map(finding).collect())
     });

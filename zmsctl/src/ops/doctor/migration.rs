@@ -13,7 +13,7 @@ use crate::{
     error::CommandError,
     ops::{
         inventory::remainder::import_command,
-        migration::checklist::{Checklist, remedy},
+        migration::{checklist::Checklist, remedy},
     },
 };
 
@@ -94,7 +94,7 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
         let finding = if check.is_unread() { Finding::warning } else { Finding::note };
         finding(format!("cluster {cluster}"), &check.detail)
             .means(INCOMPLETE)
-            .action(remedy(check).unwrap_or_default())
+            .action(remedy::with_override(check).unwrap_or_default())
     }));
     if args.topic.is_some() {
         return findings;
@@ -153,6 +153,8 @@ fn finding(subject: String, check: &Check, target: &ClusterName) -> Option<Findi
         CheckStatus::Block => (Finding::error(subject, found), "cannot start"),
     };
     Some(
-        finding.means(format!("a migration to {target} {verdict}")).action(remedy(check).unwrap_or_default()),
+        finding
+            .means(format!("a migration to {target} {verdict}"))
+            .action(remedy::with_override(check).unwrap_or_default()),
     )
 }

@@ -12,6 +12,7 @@ use zms_sdk::{
 };
 
 use super::{finding::Finding, snapshot::RegistrySnapshot};
+use crate::ops::migration::remedy;
 use crate::{context::Context, error::CommandError, ops::migration::failover, text::plural};
 
 const NO_FAILOVER: &str = "the topic does not fail over when its cluster goes down";
@@ -131,5 +132,5 @@ fn finding(topic: &TopicName, standby: &ClusterName, check: &Check) -> Option<Fi
         }
         _ => return None,
     };
-    Some(finding.action(check.remedy.clone().unwrap_or_default()))
+    Some(finding.action(remedy::of(check)))
 }

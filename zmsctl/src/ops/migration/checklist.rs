@@ -8,10 +8,14 @@ use std::{
 use serde_json::{Value, json};
 use zms_sdk::{
     TopicName,
-    migration::{Blocker, Check, CheckStatus, PlannedGroup, Preflight, Risk},
+    migration::{Cause, Check, CheckStatus, PlannedGroup, Preflight, Remedy, Risk},
 };
 
-use super::{digest::group_lines, messages};
+use super::{
+    digest::group_lines,
+    messages,
+    remedy::{self, override_flag},
+};
 use crate::{
     text::{details::is_verbose, first_few, sanitize},
     wrap,
@@ -31,10 +35,9 @@ impl Checklist {
     pub(crate) fn new(topic: &TopicName, preflight: &Preflight) -> Self {
         let mut checks = preflight.checks.clone();
         // The coordinator's refusals get the same commands as in the output of a running migration.
-        for refusal in preflight.survey.refusals.iter().filter(|it| !matches!(it, Blocker::Check(_))) {
-            let detail = refusal.to_string();
-            if let Some(check) = checks.iter_mut().find(|check| check.detail == detail) {
-                check.remedy = messages::remedy(topic, refusal).or(check.remedy.take());
+        for check in &mut checks {
+            if let Cause::Refusal(refusal) = &check.cause {
+                check.remedy = messages::remedy(topic, refusal).map(Remedy::from).or(check.remedy.take());
             }
         }
         Self(checks)
@@ -46,7 +49,7 @@ impl Checklist {
                 "name": check.name,
                 "status": check.status.to_string(),
                 "detail": check.detail,
-                "remedy": check.remedy,
+                "remedy": check.remedy.as_ref().map(remedy::text),
                 "overrideFlag": check.risk.and_then(override_flag),
                 "limit": check.limit,
             })
@@ -64,19 +67,23 @@ impl Checklist {
         let mut checks: Vec<Check> = Vec::new();
         let mut places = BTreeMap::new();
         for check in &self.0 {
-            let Some((cluster, sentence)) = outage(&check.detail).filter(|_| !is_verbose()) else {
-                checks.push(check.clone());
-                continue;
+            let cluster = match &check.cause {
+                Cause::Outage(cluster) if !is_verbose() => cluster,
+                _ => {
+                    checks.push(check.clone());
+                    continue;
+                }
             };
-            let place = *places.entry(cluster).or_insert(checks.len());
-            let Some(first) = checks.get_mut(place) else {
+            let (place, shown) = places.entry(cluster).or_insert((checks.len(), check));
+            let Some(first) = checks.get_mut(*place) else {
                 checks.push(check.clone());
                 continue;
             };
             if check.status > first.status {
                 first.clone_from(check);
+                *shown = check;
             }
-            first.detail = format!("{sentence}; --verbose lists the checks that this affects");
+            first.detail = format!("{}; --verbose lists the checks that this affects", shown.detail);
         }
         checks
     }
@@ -102,20 +109,17 @@ impl Checklist {
     pub(super) fn fold_into(&mut self, groups: &[PlannedGroup]) {
         let mut restarted = Vec::new();
         self.0.retain(|check| {
-            let row = groups.iter().find(|row| row.stands_for.as_ref() == Some(&check.detail));
+            let row = groups.iter().find(|row| row.stands_for.as_ref() == Some(&check.cause));
             restarted.extend(row.filter(|_| check.status == CheckStatus::Block).map(|row| row.name.as_str()));
-            let is_backlog_of = |row: &PlannedGroup| {
-                row.client == "plain" && check.detail.starts_with(&format!("group {} ", row.name))
-            };
-            let repeats_row = check.name == "backlog"
-                && check.status == CheckStatus::Warn
-                && groups.iter().any(is_backlog_of);
+            let is_plain = |name: &str| groups.iter().any(|row| row.client == "plain" && row.name == name);
+            let repeats_row =
+                matches!(&check.cause, Cause::Backlog(group) | Cause::NoOffsets(group) if is_plain(group));
             row.is_none() && !repeats_row
         });
         if !restarted.is_empty() {
             let detail = format!("running groups would wait for a restart: {}", first_few(&restarted));
-            self.0
-                .push(Check::block("consumers", detail, "stop them").unless_accepted(Risk::ConsumerRestarts));
+            let check = Check::block("consumers", detail, "stop them").because(Cause::RunningPlainGroups);
+            self.0.push(check.unless_accepted(Risk::ConsumerRestarts));
         }
     }
 
@@ -151,7 +155,8 @@ pub(super) fn lines_of(check: &Check, detail: &str) -> Vec<String> {
     let accepted = accepted.map_or_default(|flag| format!(" (accepted with {flag})"));
     let finding =
         wrap::hanging(&format!("  {:7} ", check.status), &format!("{}: {detail}{accepted}", check.name));
-    let remedy = remedy(check).map(|remedy| wrap::hanging(&format!("{CONTINUATION}do: "), &remedy));
+    let remedy =
+        remedy::with_override(check).map(|remedy| wrap::hanging(&format!("{CONTINUATION}do: "), &remedy));
     [finding].into_iter().chain(remedy).collect()
 }
 
@@ -184,42 +189,4 @@ pub(crate) fn limits(checks: &[Check]) -> Option<String> {
     let limits: BTreeSet<_> = checks.iter().filter_map(|check| check.limit).collect();
     let list = Vec::from_iter(limits).join("; ");
     (!list.is_empty()).then(|| wrap::hanging("", &format!("Brokers do not show: {list}.")))
-}
-
-/// Returns the remedy of a check, preceded by the flag that overrides it. A command stays at the end, to be copied.
-pub(crate) fn remedy(check: &Check) -> Option<String> {
-    let remedy = check.remedy.clone()?;
-    let flag = check.risk.and_then(override_flag).filter(|_| check.status == CheckStatus::Block);
-    Some(match flag.filter(|flag| !remedy.contains(flag)) {
-        Some(flag) => format!("accept this with {flag}, or {remedy}"),
-        None => remedy,
-    })
-}
-
-/// Finds the SDK's sentence about a cluster that did not respond. Returns the cluster and that sentence.
-fn outage(detail: &str) -> Option<(&str, &str)> {
-    let end = detail.find(" did not respond within ")?;
-    let start = detail[..end].rfind("cluster ")?;
-    Some((&detail[start..end], &detail[start..]))
-}
-
-/// Returns the flag that accepts `risk`.
-fn override_flag(risk: Risk) -> Option<&'static str> {
-    match risk {
-        Risk::ConsumerRestarts => Some("--accept-restarts"),
-        Risk::StrandedConsumers => Some("--accept-stranded-consumers"),
-        Risk::StrandedProducers => Some("--accept-stranded-producers"),
-        Risk::DeniedClients => Some("--accept-denied-clients"),
-        Risk::HistoryLoss => Some("--accept-history-loss"),
-        Risk::FewerReplicas => Some("--accept-fewer-replicas"),
-        Risk::UnderMinIsr => Some("--accept-under-min-isr"),
-        Risk::ShorterRetention => Some("--accept-shorter-retention"),
-        Risk::CleanupPolicy => Some("--accept-cleanup-policy"),
-        Risk::SmallerMessageLimit => Some("--accept-smaller-message-limit"),
-        Risk::UnorderedClients => Some("--accept-unordered-clients"),
-        Risk::UncompactedKeys => Some("--accept-uncompacted-keys"),
-        Risk::SkippedRecords => Some("--accept-loss"),
-        Risk::Unchecked => Some("--accept-unchecked"),
-        _ => None,
-    }
 }

@@ -7,20 +7,21 @@ use std::{
 
 use zms_sdk::{
     TopicName,
-    migration::{Check, CheckStatus, PlannedGroup, Preflight, Risk},
+    migration::{Cause, Check, CheckStatus, PlannedGroup, Preflight, Remedy},
 };
 
-use super::checklist::{Checklist, lines_of};
+use super::{
+    checklist::{Checklist, lines_of},
+    likeness::Likeness,
+};
 use crate::{
     text::{
-        fold::{LINE_OF_NAMES, by_key, names_within, shape},
+        fold::{LINE_OF_NAMES, by_key, names_within},
         plural,
     },
     wrap,
 };
 
-/// The remedy of a topic that is blocked only because a linked topic is.
-const HELD: &str = "resolve the blocking checks of";
 /// The owners of these groups must be told, so their list gets more room than others.
 const LINES_OF_RESTARTS: usize = 4;
 
@@ -44,22 +45,20 @@ impl Digest {
     pub(crate) fn new<'a>(preflights: impl IntoIterator<Item = (&'a TopicName, &'a Preflight)>) -> Self {
         let preflights: Vec<_> = preflights.into_iter().collect();
         let groups: Vec<_> = preflights.iter().flat_map(|(_, preflight)| &preflight.groups).collect();
-        let topics = preflights.iter().map(|(topic, _)| topic.as_str());
-        let names: BTreeSet<_> = topics.chain(groups.iter().map(|group| group.name.as_str())).collect();
         let mut held = BTreeSet::new();
         let mut results = Vec::new();
         for &(topic, preflight) in &preflights {
             let mut checklist = Checklist::new(topic, preflight);
             checklist.fold_into(&preflight.groups);
             for check in checklist.with_each_outage_once() {
-                if check.remedy.as_ref().is_some_and(|remedy| remedy.starts_with(HELD)) {
+                if matches!(check.remedy, Some(Remedy::ResolveBlocksOf(_))) {
                     held.insert(topic.clone());
                 } else if check.status != CheckStatus::Pass {
                     results.push((topic, check));
                 }
             }
         }
-        let alike = by_key(results, |(_, check)| (check.status, check.risk, shape(&check.detail, &names)));
+        let alike = by_key(results, |(_, check)| Likeness::of_check(check));
         let mut findings: Vec<_> = alike.into_iter().map(Finding::of).collect();
         findings.sort_by_key(|finding| Reverse(finding.check.status));
         Self { findings, held, groups: across_topics(groups) }
@@ -92,16 +91,15 @@ impl Digest {
 
     fn lines(&self, Finding { check, topics }: &Finding) -> Vec<String> {
         let names = names_within(topics.iter().map(TopicName::as_str), LINE_OF_NAMES / 2);
-        let detail =
-            if check.risk == Some(Risk::ConsumerRestarts) && check.detail.starts_with("running groups") {
-                let running = self.groups.iter().filter(|group| must_restart(group));
-                let running = names_within(running.map(|group| group.name.as_str()), LINE_OF_NAMES);
-                format!("running groups would wait for a restart: {running}")
-            } else if topics.len() == 1 {
-                format!("{names}: {}", check.detail)
-            } else {
-                format!("{names}. For {}: {}", topics[0], check.detail)
-            };
+        let detail = if check.cause == Cause::RunningPlainGroups {
+            let running = self.groups.iter().filter(|group| must_restart(group));
+            let running = names_within(running.map(|group| group.name.as_str()), LINE_OF_NAMES);
+            format!("running groups would wait for a restart: {running}")
+        } else if topics.len() == 1 {
+            format!("{names}: {}", check.detail)
+        } else {
+            format!("{names}. For {}: {}", topics[0], check.detail)
+        };
         lines_of(check, &detail)
     }
 }

@@ -44,7 +44,8 @@ pub(crate) fn refusal<'a>(
     checks: impl IntoIterator<Item = &'a Check>,
 ) -> Option<String> {
     let describe = |check: &Check| {
-        let remedy = check.remedy.as_ref().map_or_default(|remedy| format!(" (do: {remedy})"));
+        let remedy =
+            check.remedy.as_ref().map_or_default(|remedy| format!(" (do: {})", super::remedy::text(remedy)));
         format!("{}{remedy}", check.detail)
     };
     let blocks = checks.into_iter().filter(|check| check.status == CheckStatus::Block);

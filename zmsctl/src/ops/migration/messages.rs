@@ -182,7 +182,7 @@ pub(crate) fn remedy(topic: &TopicName, blocker: &Blocker) -> Option<String> {
                 resume
             }
         }
-        Blocker::Check(check) => return super::checklist::remedy(check),
+        Blocker::Check(check) => return super::remedy::with_override(check),
         Blocker::TooLate { .. } => resume.to_string(),
         Blocker::NoTopic => "zmsctl topic list".to_owned(),
         Blocker::GroupElsewhere { group, topic_on, .. } => {

@@ -1,6 +1,6 @@
 //! Reads and describes the states of plain groups.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_sdk::migration::{
@@ -13,7 +13,7 @@ use crate::{
     ops::CONCURRENCY,
     text::{
         details::is_verbose,
-        fold::{LINE_OF_NAMES, by_key, names_within, shape},
+        fold::{LINE_OF_NAMES, by_key, names_within},
     },
     wrap,
 };
@@ -58,9 +58,9 @@ pub(crate) fn folded(prefix: &str, states: &[HandOver]) -> String {
             *known = status;
         }
     }
-    let names: BTreeSet<_> = states.iter().flat_map(|it| [it.topic.as_str(), it.group.as_str()]).collect();
-    let key =
-        |status: &&HandOver| (urgency(status), status.members.is_empty(), shape(&status.detail, &names));
+    let key = |status: &&HandOver| {
+        (urgency(status), status.reason, status.cluster.clone(), status.members.is_empty())
+    };
     let mut alike = by_key(worst.into_values(), key);
     alike.sort_by_key(|groups| (groups[0].members.is_empty(), std::cmp::Reverse(urgency(groups[0]))));
     let describe = |groups: &Vec<&HandOver>| {

@@ -6,9 +6,12 @@ use zms_core::zmsctl;
 use zms_sdk::migration::{AckStatus, Blocker, ClientRole, GroupProgress, MigrationProgress, Phase};
 
 use crate::{
-    ops::migration::messages::{current_phase, remedy_in_phase},
+    ops::migration::{
+        likeness::Likeness,
+        messages::{current_phase, remedy_in_phase},
+    },
     text::{
-        fold::{LINE_OF_NAMES, by_key, names_within, shape},
+        fold::{LINE_OF_NAMES, by_key, names_within},
         plural, sanitize,
     },
 };
@@ -53,24 +56,35 @@ pub(crate) fn group(progress: &MigrationProgress, group: &GroupProgress) -> Stri
     text
 }
 
-/// Returns the coordinator's current error, if any, and the blockers with their remedies.
+/// Returns the coordinator's current error, if any, and the first blockers with their remedies.
 pub(crate) fn blockers(progress: &MigrationProgress) -> Vec<String> {
-    let mut lines: Vec<String> = progress.trouble.iter().map(|error| sanitize(error)).collect();
-    let all = progress.waits_for.iter().filter(|blocker| !matches!(blocker, Blocker::Copying { .. }));
-    let mut causes = Vec::new();
-    for same in all.collect::<Vec<_>>().chunk_by(|one, other| has_same_cause(one, other)) {
-        match same {
-            [first, _, _, ..] => causes.push(with_remedy(progress, first, &of_partitions(first, same))),
-            few => causes.extend(few.iter().map(|it| with_remedy(progress, it, &it.to_string()))),
-        }
-    }
-    causes.dedup();
-    let more = causes.len().saturating_sub(MAX_BLOCKERS);
-    lines.extend(causes.into_iter().take(MAX_BLOCKERS));
+    let mut lines: Vec<_> = own_waits(progress).into_iter().map(|wait| wait.text).collect();
+    let shown = MAX_BLOCKERS + usize::from(progress.trouble.is_some());
+    let more = lines.len().saturating_sub(shown);
+    lines.truncate(shown);
     if more > 0 {
         lines.push(format!("and {more} more"));
     }
     lines
+}
+
+/// Returns the coordinator's current error, if any, and all blockers with their remedies.
+pub(crate) fn own_waits(progress: &MigrationProgress) -> Vec<Wait> {
+    let trouble = |error: &String| Wait { cause: Likeness::Trouble, text: sanitize(error) };
+    let wait = |blocker: &Blocker, text: String| Wait {
+        cause: Likeness::of_blocker(blocker),
+        text: with_remedy(progress, blocker, &text),
+    };
+    let mut waits: Vec<_> = progress.trouble.iter().map(trouble).collect();
+    let all = progress.waits_for.iter().filter(|blocker| !matches!(blocker, Blocker::Copying { .. }));
+    for same in all.collect::<Vec<_>>().chunk_by(|one, other| has_same_cause(one, other)) {
+        match same {
+            [first, _, _, ..] => waits.push(wait(first, of_partitions(first, same))),
+            few => waits.extend(few.iter().map(|blocker| wait(blocker, blocker.to_string()))),
+        }
+    }
+    waits.dedup();
+    waits
 }
 
 /// If `blocker` is a group without members, returns its name and the end of a sentence with the remedy.
@@ -168,29 +182,28 @@ pub(crate) fn ack_status(answer: AckStatus) -> &'static str {
     }
 }
 
-/// A blocker that one or more migrations of a drain share.
+/// What a migration waits for, or several migrations of a drain.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Wait {
     /// The same for as long as the cause is, whichever topics wait.
-    pub(crate) cause: String,
+    pub(crate) cause: Likeness,
     pub(crate) text: String,
 }
 
-/// Folds the [`blockers`] of many topics by their cause, so that a group which holds up several appears once.
-pub(crate) fn waits(blockers: &[(&str, String)]) -> Vec<Wait> {
-    let topics = blockers.iter().map(|(topic, _)| *topic).collect();
-    let causes = blockers.iter().map(|(topic, text)| (shape(text, &topics), *topic, text));
-    let describe = |alike: Vec<(String, &str, &String)>| {
-        let mut topics: Vec<_> = alike.iter().map(|(_, topic, _)| *topic).collect();
+/// Folds the [`own_waits`] of many topics by their cause, so that a group which holds up several appears once.
+pub(crate) fn waits(of_topics: &[(&str, Wait)]) -> Vec<Wait> {
+    let describe = |alike: Vec<&(&str, Wait)>| {
+        let mut topics: Vec<_> = alike.iter().map(|(topic, _)| *topic).collect();
         topics.dedup();
-        let (cause, _, example) = &alike[0];
-        Wait { cause: cause.clone(), text: format!("{}: {example}", names_within(topics, LINE_OF_NAMES / 2)) }
+        let (_, Wait { cause, text }) = alike[0];
+        Wait { cause: cause.clone(), text: format!("{}: {text}", names_within(topics, LINE_OF_NAMES / 2)) }
     };
-    by_key(causes, |(cause, ..)| cause.clone()).into_iter().map(describe).collect()
+    by_key(of_topics, |(_, wait)| wait.cause.clone()).into_iter().map(describe).collect()
 }
 
 /// Returns the first [`waits`], and counts the rest.
-pub(crate) fn first_waits(blockers: &[(&str, String)]) -> Vec<String> {
-    let waits = waits(blockers);
+pub(crate) fn first_waits(of_topics: &[(&str, Wait)]) -> Vec<String> {
+    let waits = waits(of_topics);
     let more = waits.len().checked_sub(MAX_BLOCKERS).filter(|more| *more > 0);
     let first = waits.into_iter().take(MAX_BLOCKERS).map(|wait| wait.text);
     first.chain(more.map(|more| format!("and {more} more"))).collect()

@@ -19,6 +19,7 @@ use zms_sdk::{
 };
 
 use super::{details::Details, history::History};
+use crate::ops::migration::progress::Wait;
 use crate::{
     ops::{
         backlog::failures::Unhandled,
@@ -54,7 +55,7 @@ pub(crate) struct Store {
     /// The rows of `zmsctl pool show`.
     pub(crate) pools: Source<Vec<LoadRow>>,
     /// What each running migration waits for, by [`migration_key`].
-    pub(crate) blockers: Mutex<HashMap<String, Arc<Value>>>,
+    pub(crate) blockers: Mutex<HashMap<String, Arc<Blockers>>>,
     pub(crate) controller: Mutex<Arc<Controller>>,
     /// When the controller last published its status.
     pub(crate) controller_seen: Mutex<Option<Instant>>,
@@ -338,6 +339,15 @@ impl<T> Source<T> {
             error: state.error.clone(),
         }
     }
+}
+
+/// What one migration waits for.
+#[derive(Debug)]
+pub(crate) struct Blockers {
+    /// The columns that the migration's row gets.
+    pub(crate) columns: Value,
+    /// The same blockers with their causes, by which a drain folds them.
+    pub(crate) waits: Vec<Wait>,
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use zms_core::zmsctl;
 use zms_sdk::migration::{Check, CheckStatus};
 
 use super::{inventory::TopicCopy, problem::Problem};
+use crate::ops::migration::remedy;
 use crate::text::first_few;
 
 const AUTO_CREATION: &str = "auto-creation";
@@ -23,7 +24,7 @@ pub(crate) fn obstacle(checks: &[Check]) -> Option<&Check> {
 
 /// Returns a check's finding and remedy as one line.
 pub(crate) fn reason(check: &Check) -> String {
-    format!("{}; do: {}", check.detail, check.remedy.as_deref().unwrap_or_default())
+    format!("{}; do: {}", check.detail, remedy::of(check))
 }
 
 fn unknown(name: &'static str, problem: &Problem) -> Check {

@@ -222,8 +222,8 @@ impl Admin {
                 }
             }
         }
-        for Check { status, detail, remedy, .. } in checks {
-            let remedy = remedy.unwrap_or_default();
+        for check in checks {
+            let (remedy, Check { status, detail, .. }) = (check.advice(), check);
             if status == CheckStatus::Block {
                 return Err(AdminError::BreaksJava { reason: detail, remedy });
             }
@@ -238,10 +238,10 @@ impl Admin {
     /// [`AdminError::BreaksJava`], [`AdminError::Registry`].
     pub async fn check_format(&self, format: Format, cluster: &ClusterName) -> Result<(), AdminError> {
         if format == Format::Properties
-            && let Some(Check { status: CheckStatus::Block, detail, remedy, .. }) =
+            && let Some(check @ Check { status: CheckStatus::Block, .. }) =
                 self.check_new_entry_on(cluster).await?
         {
-            return Err(AdminError::BreaksJava { reason: detail, remedy: remedy.unwrap_or_default() });
+            return Err(AdminError::BreaksJava { remedy: check.advice(), reason: check.detail });
         }
         Ok(())
     }

@@ -8,7 +8,8 @@ use zms_core::{
     consumer::retry_topic,
     metadata::name::{ClusterName, TopicName},
     migration::{
-        Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, CheckStatus, Mode, PartitionResponse, Risk,
+        Blocker, BrokerAction, BrokerQuery, BrokerResponse, Cause, Check, CheckStatus, Mode,
+        PartitionResponse, Risk,
     },
     zmsctl,
 };
@@ -131,10 +132,7 @@ impl Migrator {
         }
         // Settings that cannot be compared do not keep the standby from accepting writes.
         checks.retain(|check| check.status == CheckStatus::Block || check.name != target::SETTINGS);
-        let problem = worst(&checks).map(|check| match &check.remedy {
-            Some(remedy) => format!("{} (do: {remedy})", check.detail),
-            None => check.detail.clone(),
-        });
+        let problem = worst(&checks).map(Check::to_string);
         (problem, self.min_in_sync(topic, standby).await)
     }
 
@@ -202,8 +200,8 @@ impl Migrator {
         let will_be_created =
             checks.iter().any(|it| it.name == target::TOPIC && it.status == CheckStatus::Pass);
         let blocks = forced.into_iter().filter(|check| check.status == CheckStatus::Block);
-        let missing = Blocker::NoSuchTopic { cluster: standby.clone() }.to_string();
-        let blocks: Vec<_> = blocks.filter(|check| !(will_be_created && check.detail == missing)).collect();
+        let missing = Cause::Refusal(Box::new(Blocker::NoSuchTopic { cluster: standby.clone() }));
+        let blocks: Vec<_> = blocks.filter(|check| !(will_be_created && check.cause == missing)).collect();
         checks.retain(|check| blocks.iter().all(|block| block.detail != check.detail));
         for check in checks.iter_mut().filter(|check| check.status == CheckStatus::Block) {
             if !affects_clients(check) {

@@ -6,7 +6,7 @@ use futures_util::future::{join, try_join_all};
 use tokio::sync::watch;
 use zms_core::{
     metadata::name::TopicName,
-    migration::{Blocker, Check, Warning},
+    migration::{Blocker, Check, Remedy, Warning},
     text::escaped,
     zmsctl,
 };
@@ -273,7 +273,7 @@ fn failure_of(TopicDrain { topic, state }: TopicDrain) -> Option<MigrationError>
 
 fn cannot_follow(TopicPlan { topic, survey, .. }: TopicPlan) -> Check {
     let detail = format!("{topic} cannot follow: {}", MigrationError::Refused(survey.refusals));
-    Check::block(CHECK, detail, format!("resolve the blocking checks of {topic}"))
+    Check::block(CHECK, detail, Remedy::ResolveBlocksOf(vec![topic]))
 }
 
 fn stays(topic: &TopicName, detail: String) -> Check {

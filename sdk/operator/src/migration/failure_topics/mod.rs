@@ -17,7 +17,7 @@ use zms_core::{
         MetaError,
         name::{ClusterName, GroupName, TopicName},
     },
-    migration::{Check, FenceKind, Mode, Record, Risk, SafetyOverrides},
+    migration::{Check, FenceKind, Mode, Record, Remedy, Risk, SafetyOverrides},
 };
 
 pub(super) use self::selection::{Position, of_parent};
@@ -152,10 +152,10 @@ impl FailureTopic {
 
 /// Returns the check that refuses a parent of the `blocked` topics, or `None` if there are none.
 pub(super) fn obstacle<'a>(blocked: impl IntoIterator<Item = &'a TopicName>) -> Option<Check> {
-    let names = blocked.into_iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
+    let blocked: Vec<_> = blocked.into_iter().cloned().collect();
+    let names = blocked.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
     let detail = format!("{names} must migrate with it, and cannot start");
-    (!names.is_empty())
-        .then(|| Check::block(CHECK, detail, format!("resolve the blocking checks of {names}")))
+    (!blocked.is_empty()).then(|| Check::block(CHECK, detail, Remedy::ResolveBlocksOf(blocked)))
 }
 
 /// Returns the options that started the migration of `record`, apart from the history copy.

@@ -10,6 +10,7 @@ mod discovery;
 mod dismissal;
 mod growth;
 mod inquiry;
+mod reason;
 mod share_groups;
 mod share_status;
 mod status;
@@ -35,6 +36,7 @@ use zms_core::{
     },
 };
 
+pub use self::reason::Reason;
 pub(super) use self::{
     brokers::{TopicCopy, other_topics},
     discovery::{PlainLink, consumed_topics, is_internal_to},

@@ -9,6 +9,7 @@ use zms_core::{
 
 use super::{
     inquiry::Inquiry,
+    reason::Reason,
     share_groups::TrackedShare,
     status::{HandOver, State},
 };
@@ -22,6 +23,7 @@ impl Inquiry<'_> {
             topic: topic.clone(),
             group: group.name.clone(),
             state: State::Unknown,
+            reason: Reason::ShareGroup,
             cluster: on.clone(),
             members: Vec::new(),
             drained: false,
@@ -35,6 +37,7 @@ impl Inquiry<'_> {
             steps: Vec::new(),
         };
         if group.is_left_behind() {
+            status.reason = Reason::ShareGroupLeftBehind;
             let clusters = first_few(group.unread.iter().map(|stay| &stay.cluster));
             status.detail = format!("{}, so it may lack the records on {clusters}", status.detail);
             status.remedy = Some(format!(
@@ -44,6 +47,7 @@ impl Inquiry<'_> {
             ));
             status.steps = self.steps(group, &route.home).await;
         } else if !group.can_be_dismissed() {
+            status.reason = Reason::ShareGroupDismissed;
             status.detail =
                 format!("it was dismissed already, and counts as a reader on {on} if it exists there");
         }

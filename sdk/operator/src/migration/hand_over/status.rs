@@ -12,6 +12,7 @@ use zms_core::{
 use super::{
     discovery::is_internal_to,
     inquiry::{Inquiry, Tracked},
+    reason::Reason,
 };
 use crate::{
     engine::inspect::{BrokerMember, ReadAccess},
@@ -39,6 +40,9 @@ pub struct HandOver {
     pub topic: TopicName,
     pub group: String,
     pub state: State,
+    /// The kind of the detail, for programs.
+    #[serde(skip)]
+    pub reason: Reason,
     /// The cluster on which the group was last seen to run.
     #[serde(serialize_with = "json::text")]
     pub cluster: ClusterName,
@@ -109,6 +113,7 @@ impl Inquiry<'_> {
             topic: topic.clone(),
             group: group.name.clone(),
             state: State::Moved,
+            reason: Reason::HasRun,
             cluster: on.clone(),
             members: members.iter().flatten().map(|it| member_name(&it.client_id, &it.host)).collect(),
             drained: false,
@@ -122,11 +127,15 @@ impl Inquiry<'_> {
             Progress::Moved => HandOver { drained: true, ..status },
             Progress::Ready(to) => self.ready(tracked, &to, status).await?,
             Progress::Reading(count) => {
-                let detail = match count {
-                    0 if route.is_leaving => format!("producers still send to {}", route.home),
-                    0 if route.closing.as_ref() == Some(on) => format!("the migration has yet to close {on}"),
-                    0 => format!("its retries wait on {on}"),
-                    _ => format!("it has {} to read on {on}", records(count)),
+                let (reason, detail) = match count {
+                    0 if route.is_leaving => {
+                        (Reason::ProducersOnSource, format!("producers still send to {}", route.home))
+                    }
+                    0 if route.closing.as_ref() == Some(on) => {
+                        (Reason::SourceOpen, format!("the migration has yet to close {on}"))
+                    }
+                    0 => (Reason::WaitingRetries, format!("its retries wait on {on}")),
+                    _ => (Reason::Backlog, format!("it has {} to read on {on}", records(count))),
                 };
                 if group.never_commits && count > 0 && *on != route.home {
                     let detail = format!("it has never committed, so its progress on {on} cannot be seen");
@@ -138,7 +147,7 @@ impl Inquiry<'_> {
                     );
                     return Ok(HandOver {
                         unread: Some(count),
-                        ..status.with(State::ReadingSource, detail, remedy)
+                        ..status.with(State::ReadingSource, Reason::NeverCommits, detail, remedy)
                     });
                 }
                 let end = match (self.unseal(tracked, on).filter(|_| count > 0), uncommitted(tracked, on)) {
@@ -159,7 +168,7 @@ impl Inquiry<'_> {
                         zmsctl!("migrate resume {}", topic)
                     );
                 }
-                HandOver { unread: Some(count), ..status.with(State::ReadingSource, detail, remedy) }
+                HandOver { unread: Some(count), ..status.with(State::ReadingSource, reason, detail, remedy) }
             }
             Progress::Missed(cluster, count) => {
                 let restart = self.restart(tracked, &cluster).await;
@@ -175,13 +184,16 @@ impl Inquiry<'_> {
                 HandOver {
                     unread: Some(count),
                     restart: Some(restart),
-                    ..status.with(State::Missed, detail, remedy)
+                    ..status.with(State::Missed, Reason::LeftUnread, detail, remedy)
                 }
             }
             Progress::Expired(count) => {
                 let detail = format!("retention has deleted {} that it had not read", records(count));
                 let remedy = format!("tell its owner, then run: {}", status.dismissal());
-                HandOver { unread: Some(count), ..status.with(State::Missed, detail, remedy) }
+                HandOver {
+                    unread: Some(count),
+                    ..status.with(State::Missed, Reason::Expired, detail, remedy)
+                }
             }
             Progress::Unknown(cluster, reason) => self.unknown(tracked, &cluster, reason, status).await,
         })
@@ -199,18 +211,23 @@ impl Inquiry<'_> {
         if !others.inputs.is_empty() {
             let detail =
                 format!("it also reads {}, which must migrate to {to} first", first_few(&others.inputs));
-            return Ok(status.with(State::ReadingSource, detail, others.commands(on, to)));
+            return Ok(status.with(
+                State::ReadingSource,
+                Reason::OtherInputs,
+                detail,
+                others.commands(on, to),
+            ));
         }
         if let Some(first) = others.unfinished.first() {
             let detail = format!("it is not ready for {}", first_few(&others.unfinished));
             let remedy = format!("let it run on {on}, and see: {}", zmsctl!("migrate status {}", first));
-            return Ok(status.with(State::ReadingSource, detail, remedy));
+            return Ok(status.with(State::ReadingSource, Reason::OtherTopicsUnfinished, detail, remedy));
         }
         let status = HandOver { drained: true, unread: Some(0), ..status };
         if !others.internal.is_empty() {
             let detail = format!("it has read its input, but its state is still on {on}");
             let remedy = format!("stop the application, then run: {}", others.commands(on, to));
-            return Ok(status.with(State::ReadingSource, detail, remedy));
+            return Ok(status.with(State::ReadingSource, Reason::StateOnSource, detail, remedy));
         }
         let restart = self.restart(tracked, to).await;
         let limit = restart.seconds_left.map_or_else(
@@ -241,7 +258,12 @@ impl Inquiry<'_> {
         }
         Ok(HandOver {
             restart: Some(restart),
-            ..status.with(State::Ready, format!("it has finished the source, and {limit}"), remedy)
+            ..status.with(
+                State::Ready,
+                Reason::HasFinished,
+                format!("it has finished the source, and {limit}"),
+                remedy,
+            )
         })
     }
 
@@ -261,6 +283,7 @@ impl Inquiry<'_> {
             zmsctl!("migrate resume {}", topic),
             status.dismissal()
         );
+        let kind = Reason::from(&reason);
         let (detail, remedy) = match reason {
             Uncertainty::Unreadable(reason) => {
                 let home = &group.current.cluster;
@@ -332,7 +355,7 @@ impl Inquiry<'_> {
                 )
             }
         };
-        status.with(State::Unknown, detail, remedy)
+        status.with(State::Unknown, kind, detail, remedy)
     }
 
     /// Returns `true` if the brokers confirm that this principal may not commit for the group.
@@ -388,8 +411,8 @@ impl Inquiry<'_> {
 }
 
 impl HandOver {
-    fn with(self, state: State, detail: String, remedy: String) -> Self {
-        Self { state, detail, remedy: Some(remedy), ..self }
+    fn with(self, state: State, reason: Reason, detail: String, remedy: String) -> Self {
+        Self { state, reason, detail, remedy: Some(remedy), ..self }
     }
 
     /// Returns the command that dismisses the group.

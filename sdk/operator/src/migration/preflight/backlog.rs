@@ -5,7 +5,7 @@ use std::{collections::HashMap, ops::Range};
 use futures_util::future::{join, join_all};
 use zms_core::{
     metadata::{ConsumeFrom, name::GroupName},
-    migration::{BrokerQuery, BrokerResponse, Check, PartitionEnds, Risk},
+    migration::{BrokerQuery, BrokerResponse, Cause, Check, PartitionEnds, Risk},
     text::plural,
     zmsctl,
 };
@@ -65,7 +65,7 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
             "group {group} has no offsets and starts at latest, so it will not receive the records on {source}"
         );
         let remedy = format!("if it needs them: {}", zmsctl!("group set {} --consume-from earliest", group));
-        return Some(Check::warn(NAME, detail, remedy));
+        return Some(Check::warn(NAME, detail, remedy).because(Cause::NoOffsets(group.as_str().into())));
     }
     let starts = match entry.consume_from {
         ConsumeFrom::Timestamp(time) if commits.iter().all(Option::is_none) => {
@@ -105,7 +105,7 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
         "{fix}, or skip its backlog after the cutover: {}",
         zmsctl!("migrate skip-group {} {}", topic, group)
     );
-    (unread > 0).then(|| Check::warn(NAME, detail, remedy))
+    (unread > 0).then(|| Check::warn(NAME, detail, remedy).because(Cause::Backlog(group.as_str().into())))
 }
 
 /// Returns each partition's first offset from that time on. If the lookup fails, all records count as unread,
@@ -133,13 +133,16 @@ async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Op
             let detail = format!(
                 "the broadcast instance {name} is stopped, and would never receive its unread records on {source}"
             );
-            Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
+            Check::block(NAME, detail, remedy)
+                .because(Cause::ReaderBacklog)
+                .unless_accepted(Risk::StrandedConsumers)
         }
         Ok(true) => Check::warn(
             NAME,
             format!("{name} has unread records on {source}, and receives them only if it is running"),
             remedy,
-        ),
+        )
+        .because(Cause::ReaderBacklog),
         Err(error) => unreadable(NAME, &format!("the backlog of {name}"), source, &error),
     })
 }

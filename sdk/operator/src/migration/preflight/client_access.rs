@@ -8,7 +8,8 @@ use futures_util::future::{join, join_all};
 use zms_core::{
     metadata::name::{ClusterName, GroupName},
     migration::{
-        Acl, AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, CheckStatus, Risk, TopicAccess,
+        Acl, AclGrant, AclOperation, BrokerQuery, BrokerResponse, Cause, Check, CheckStatus, Risk,
+        TopicAccess,
     },
 };
 
@@ -193,12 +194,14 @@ impl Target<'_> {
                 format!("{need}, but {reason}"),
                 format!("grant {right} on {cluster} to the {clients}"),
             )
+            .because(Cause::ClientAccess(clients.into()))
             .unless_accepted(Risk::DeniedClients),
             Verdict::Unknown(reason) => Check::unknown(
                 NAME,
                 format!("{need}; {reason}"),
                 format!("confirm that the {clients} have that right"),
-            ),
+            )
+            .because(Cause::ClientAccess(clients.into())),
         }
     }
 }

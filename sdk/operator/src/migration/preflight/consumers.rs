@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use tokio::time::{Instant, sleep};
-use zms_core::migration::{Check, Risk};
+use zms_core::migration::{Cause, Check, Risk};
 
 use super::{context::Context, members, share_groups};
 use crate::{
@@ -93,5 +93,7 @@ async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
 }
 
 pub(super) fn stranded(detail: String) -> Check {
-    Check::block(NAME, detail, REMEDY).unless_accepted(Risk::StrandedConsumers)
+    Check::block(NAME, detail, REMEDY)
+        .because(Cause::UnregisteredConsumers)
+        .unless_accepted(Risk::StrandedConsumers)
 }

@@ -3,7 +3,7 @@
 use futures_util::future::join;
 use zms_core::{
     metadata::{BrokerKind, name::GroupName, path},
-    migration::{Check, Risk, failover::ClientReport, registration::RegistrationName},
+    migration::{Cause, Check, Risk, failover::ClientReport, registration::RegistrationName},
 };
 
 use super::context::Context;
@@ -103,7 +103,7 @@ fn java_clients(context: &Context<'_>) -> Vec<Check> {
             context.source
         );
         let remedy = "stop them for the migration, or accept the risk and restart them after the cutover";
-        Check::block(NAME, detail, remedy).unless_accepted(risk)
+        Check::block(NAME, detail, remedy).because(Cause::JavaClients).unless_accepted(risk)
     };
     kinds.into_iter().filter(|(_, nodes, _)| !nodes.is_empty()).map(block).collect()
 }

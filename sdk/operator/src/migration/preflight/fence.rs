@@ -4,7 +4,7 @@ use futures_util::future::{join, join_all};
 use zms_core::{
     metadata::name::ClusterName,
     migration::{
-        BrokerQuery, BrokerResponse, Check, ConfigFence, FenceKind, FenceQuery, FenceSupport, Mode,
+        BrokerQuery, BrokerResponse, Cause, Check, ConfigFence, FenceKind, FenceQuery, FenceSupport, Mode,
         WriteFence, WriteState,
     },
     zmsctl,
@@ -56,7 +56,8 @@ async fn version(context: &Context<'_>, cluster: &ClusterName) -> Option<Check> 
             VERSIONS,
             format!("cannot read the Kafka version of cluster {cluster}: {error}"),
             doctor(cluster),
-        ),
+        )
+        .because(Cause::FailedRead(cluster.clone())),
     })
 }
 
@@ -136,7 +137,7 @@ async fn support(
     };
     support.map_err(|error| {
         let detail = format!("cannot check the write fence on {cluster}: {error}");
-        Check::block(FENCE, detail, doctor(cluster))
+        Check::block(FENCE, detail, doctor(cluster)).because(Cause::FailedRead(cluster.clone()))
     })
 }
 

@@ -1,7 +1,10 @@
 //! Summarizes each group of a planned migration in one row.
 
 use serde::Serialize;
-use zms_core::{metadata::name::GroupName, migration::Warning};
+use zms_core::{
+    metadata::name::GroupName,
+    migration::{Cause, Warning},
+};
 
 use super::{Preflight, context::Context};
 
@@ -17,9 +20,9 @@ pub struct PlannedGroup {
     pub unread: Option<u64>,
     /// The effect of the migration on the group.
     pub next: String,
-    /// The detail of the check that says the same as this row.
+    /// The cause of the check that says the same as this row.
     #[serde(skip)]
-    pub stands_for: Option<String>,
+    pub stands_for: Option<Cause>,
 }
 
 /// Adds the rows. The coordinator takes a registered plain group for a stopped one, so that warning is removed.
@@ -27,18 +30,19 @@ pub(super) fn add_to(preflight: &mut Preflight, context: &Context<'_>) {
     let mut rows = std::mem::take(&mut *context.plain_rows.lock());
     for group in context.state.groups.keys() {
         let warning = Warning::NobodyAtGroup { group: group.clone() };
+        let cause = Cause::Warning(Box::new(warning.clone()));
         if rows.iter().any(|row| row.name == group.as_str()) {
             preflight.survey.warnings.retain(|it| *it != warning);
-            preflight.checks.retain(|check| check.detail != warning.to_string());
+            preflight.checks.retain(|check| check.cause != cause);
         } else {
-            rows.push(registered(context, group, &warning));
+            rows.push(registered(context, group, cause));
         }
     }
     rows.sort_by(|one, other| one.name.cmp(&other.name));
     preflight.groups = rows;
 }
 
-fn registered(context: &Context<'_>, group: &GroupName, warning: &Warning) -> PlannedGroup {
+fn registered(context: &Context<'_>, group: &GroupName, stands_for: Cause) -> PlannedGroup {
     let has_sdk =
         context.state.members.get(group).is_some_and(|members| members.values().any(Option::is_some));
     let client = match context.is_running(group) {
@@ -57,6 +61,6 @@ fn registered(context: &Context<'_>, group: &GroupName, warning: &Warning) -> Pl
         running: Some(context.is_running(group)),
         unread: None,
         next,
-        stands_for: Some(warning.to_string()),
+        stands_for: Some(stands_for),
     }
 }

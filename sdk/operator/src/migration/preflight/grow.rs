@@ -64,7 +64,7 @@ pub(in crate::migration) async fn run(
         survey: MigrationPlan { refusals, ..Default::default() },
         ..Preflight::default()
     };
-    let Some((cluster, current)) = found else { return (preflight, None) };
+    let Some((cluster, current)) = found else { return (preflight.with_outages(shared), None) };
     if current >= grow.partitions {
         if preflight.can_begin() {
             preflight.checks.push(Check::pass(
@@ -101,7 +101,7 @@ pub(in crate::migration) async fn run(
     }
     super::reads::add_timeouts(&mut preflight, context);
     let groups = context.source_groups().await;
-    (preflight, Some(Checked { cluster: cluster.clone(), partitions: current, groups }))
+    (preflight.with_outages(shared), Some(Checked { cluster: cluster.clone(), partitions: current, groups }))
 }
 
 fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {

@@ -6,8 +6,8 @@ use zms_core::{
     command::Command,
     metadata::name::ClusterName,
     migration::{
-        BrokerQuery, BrokerResponse, Check, CheckStatus, CopyError, HistoryCopy, Mode, Risk, TopicAccess,
-        WriteState,
+        BrokerQuery, BrokerResponse, Cause, Check, CheckStatus, CopyError, HistoryCopy, Mode, Remedy, Risk,
+        TopicAccess, WriteState,
     },
     text::plural,
     zmsctl,
@@ -48,7 +48,11 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     }
     let retained = match retained(context, source).await {
         Ok(retained) => retained,
-        Err(reason) => return vec![Check::block(NAME, reason, doctor(source))],
+        Err(reason) => {
+            return vec![
+                Check::block(NAME, reason, doctor(source)).because(Cause::FailedRead(source.clone())),
+            ];
+        }
     };
     let java = context.state.unpaused_in_copy(&context.options.mode).into_iter();
     let mut checks: Vec<_> =
@@ -83,18 +87,25 @@ async fn without_copy(context: &Context<'_>) -> Check {
         format!("{amount} will stay on {source}, and a new group on {target} cannot read that history");
     match retained {
         Ok(0) => Check::pass(NAME, format!("{source} retains no records, so no history stays behind")),
-        _ if is_compacted(context) => {
-            Check::block(NAME, format!("the topic is compacted, and {detail}"), "add --copy-history")
-                .unless_accepted(Risk::HistoryLoss)
-        }
+        _ if is_compacted(context) => Check::block(
+            NAME,
+            format!("the topic is compacted, and {detail}"),
+            Remedy::CopyHistory { is_optional: false },
+        )
+        .because(Cause::HistoryStays)
+        .unless_accepted(Risk::HistoryLoss),
         Ok(_)
             if !context.clusters.capabilities(source).await.history_copy
                 || !context.clusters.capabilities(target).await.history_copy =>
         {
             Check::warn(NAME, detail, "if a new group needs the history, run it before the migration")
+                .because(Cause::HistoryStays)
         }
-        Ok(_) => Check::warn(NAME, detail, "add --copy-history if the history is still needed"),
-        Err(reason) => Check::unknown(NAME, format!("{detail}; {reason}"), doctor(source)),
+        Ok(_) => {
+            Check::warn(NAME, detail, Remedy::CopyHistory { is_optional: true }).because(Cause::HistoryStays)
+        }
+        Err(reason) => Check::unknown(NAME, format!("{detail}; {reason}"), doctor(source))
+            .because(Cause::FailedRead(source.clone())),
     }
 }
 
@@ -134,7 +145,9 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
             let detail = format!("the copy needs an empty topic, but {target} has {}", records(count));
             checks.push(Check::block(NAME, detail, delete_target(context).await));
         }
-        Err(reason) => checks.push(Check::block(NAME, reason, doctor(target))),
+        Err(reason) => {
+            checks.push(Check::block(NAME, reason, doctor(target)).because(Cause::FailedRead(target.clone())))
+        }
     }
     if checks.is_empty()
         && matches!(
@@ -240,7 +253,8 @@ async fn settings(context: &Context<'_>, cluster: &ClusterName) -> Result<BTreeM
             NAME,
             format!("cannot read the topic's settings on {cluster}: {error}"),
             doctor(cluster),
-        )),
+        )
+        .because(Cause::FailedRead(cluster.clone()))),
     }
 }
 

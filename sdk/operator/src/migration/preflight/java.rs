@@ -2,7 +2,7 @@
 
 use zms_core::{
     metadata::name::GroupName,
-    migration::{Check, FenceKind, Mode, registration::RegistrationName},
+    migration::{Cause, Check, FenceKind, Mode, registration::RegistrationName},
     zmsctl,
 };
 
@@ -73,7 +73,7 @@ fn producers(context: &Context<'_>) -> Option<Check> {
     let detail = format!(
         "Java producers restart at the cutover ({names}): new sends throw or return code 401, {effect}"
     );
-    Some(Check::warn(PRODUCERS, detail, remedy))
+    Some(Check::warn(PRODUCERS, detail, remedy).because(Cause::JavaClients))
 }
 
 async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
@@ -85,7 +85,8 @@ async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
                 "broadcast group {group} has Java consumers, which never confirm that they have read {source}"
             ),
             format!("once they have: {}", zmsctl!("migrate skip-group {} {}", topic, group)),
-        );
+        )
+        .because(Cause::JavaClients);
     }
     if !context.state.is_java_group(group) {
         let detail = format!(
@@ -109,12 +110,14 @@ async fn consumers(context: &Context<'_>, group: &GroupName) -> Check {
             GROUPS,
             format!("{slow}: without Read, records that await replication on {source} cannot be ruled out"),
             format!("grant Read on topic {topic} on {source}"),
-        ),
+        )
+        .because(Cause::JavaPause),
         Err(error) => Check::unknown(
             GROUPS,
             format!("{slow}: the replication on {source} cannot be checked: {error}"),
             doctor(source),
-        ),
+        )
+        .because(Cause::FailedRead((*source).clone())),
     }
 }
 

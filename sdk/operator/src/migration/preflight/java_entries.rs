@@ -42,7 +42,7 @@ pub(in crate::migration) async fn recheck_java_entries(
     let is_blocking =
         |check: &Check| check.status == CheckStatus::Block && check.risk.is_none_or(is_unaccepted);
     let block = |check: Check| {
-        let fix = check.remedy.unwrap_or_default();
+        let fix = check.advice();
         let remedy = format!(
             "run `{fix}`, then `{}`. Otherwise: {}",
             zmsctl!("migrate resume {}", topic),

@@ -12,8 +12,7 @@ use zms_core::{
         name::{ClusterName, TopicName},
         path,
     },
-    migration::{Check, CheckStatus, Mode, Phase, Record, Risk},
-    zmsctl,
+    migration::{Cause, Check, CheckStatus, JointMigration, Mode, Phase, Record, Remedy, Risk},
 };
 
 use super::{DrainCache, Preflight, context::Context};
@@ -86,19 +85,20 @@ async fn check(context: &Context<'_>, plain: &[PlainLink]) -> Check {
         left.join(", "),
         first_few(groups)
     );
-    Check::block(NAME, detail, command(&topics, context.options))
+    Check::block(NAME, detail, joint_migration(topics, context.options)).because(Cause::LinkedTopics)
 }
 
-fn command(topics: &BTreeSet<TopicName>, options: &MigrationOptions) -> String {
-    zmsctl!("topic migrate")
-        .each("{}", topics)
-        .words("--to {}", &[&options.to])
-        .each("--mode {}", Some(&options.mode).filter(|mode| **mode != Mode::Ordered))
-        .flag("--legacy", options.accepts_legacy)
-        .flag("--copy-history", options.copies_history)
-        .flag("--accept-restarts", options.accepts(Risk::ConsumerRestarts))
-        .each("--await-producers {}", options.awaits_producers().map(|period| format!("{period:?}")))
-        .into()
+fn joint_migration(topics: BTreeSet<TopicName>, options: &MigrationOptions) -> Remedy {
+    Remedy::Migrate(Box::new(JointMigration {
+        topics: topics.into_iter().collect(),
+        to: options.to.clone(),
+        mode: options.mode.clone(),
+        accepts_legacy: options.accepts_legacy,
+        copies_history: options.copies_history,
+        // A risk of loss needs a decision for each topic.
+        accepted: Vec::from_iter(Some(Risk::ConsumerRestarts).filter(|risk| options.accepts(*risk))),
+        awaits_producers: options.awaits_producers(),
+    }))
 }
 
 /// Checks a topic of `batch` and the topics that are linked to it, each once, so that none starts unless all can. Returns
@@ -133,12 +133,12 @@ pub(in crate::migration) async fn preflight_linked(
     let (own, others): (Vec<_>, Vec<_>) = results.await?.into_iter().partition(|(name, _)| *name == topic);
     let mut own = own.first().map_or_default(|(_, result)| Preflight::clone(result));
     let blocked = others.iter().filter(|(_, result)| !result.can_begin());
-    let blocked: Vec<_> = blocked.map(|(name, _)| name.as_str()).collect();
+    let blocked: Vec<_> = blocked.map(|(name, _)| (*name).clone()).collect();
     if own.can_begin() && !blocked.is_empty() {
-        let names = blocked.join(", ");
+        let names = blocked.iter().map(TopicName::as_str).collect::<Vec<_>>().join(", ");
         let detail = format!("{topic} must migrate together with {names}, which cannot start");
         own.checks.retain(|check| check.name != NAME);
-        own.push(Check::block(NAME, detail, format!("resolve the blocking checks of {names}")), options);
+        own.push(Check::block(NAME, detail, Remedy::ResolveBlocksOf(blocked)), options);
     }
     Ok(Some((own, family)))
 }

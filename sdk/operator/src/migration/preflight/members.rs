@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use tokio::time::{Instant, sleep};
 use zms_core::{
     metadata::{name::GroupName, path},
-    migration::{Check, Client, Risk, registration::RegistrationName},
+    migration::{Cause, Check, Client, Risk, registration::RegistrationName},
 };
 
 use super::{
@@ -70,7 +70,7 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
                 detail,
                 "if they are still listed after their session timeout, stop them, or restart them with the \
                  services' ZMS_ZK_AUTH",
-            ));
+            ).because(Cause::LostRegistrations));
         }
         let offsets: Vec<_> = unexplained.iter().flat_map(|member| commits(&group, topic, member)).collect();
         let first = first_offsets.get_or_insert_with(|| (labels.clone(), offsets.clone()));
@@ -82,7 +82,7 @@ async fn check_group(context: &Context<'_>, name: &GroupName) -> Option<Check> {
                 "group {name} has members without a registration ({labels}), which {CONSEQUENCE}"
             ));
             if unexplained.iter().all(|member| member.is_without_registry()) {
-                check.remedy = Some(JOIN.to_owned());
+                check.remedy = Some(JOIN.into());
             }
             return Some(check);
         }

@@ -39,7 +39,8 @@ use tokio::sync::watch;
 use zms_core::{
     metadata::name::TopicName,
     migration::{
-        Blocker, Check, CheckStatus, Coordinator, FenceKind, MigrationPlan, Mode, ObservedState, Warning,
+        Blocker, Cause, Check, CheckStatus, Coordinator, FenceKind, MigrationPlan, Mode, ObservedState,
+        Warning,
     },
 };
 
@@ -136,6 +137,22 @@ impl Preflight {
         self.survey.refusals.is_empty()
     }
 
+    /// Attributes the failed reads of a cluster that has timed out to that outage. Many reach their checks as
+    /// text only.
+    fn with_outages(mut self, shared: &Shared) -> Self {
+        for check in &mut self.checks {
+            let cluster = match &check.cause {
+                Cause::FailedRead(cluster) => cluster,
+                Cause::Refusal(refusal) if let Blocker::NoAnswer { fact, .. } = &**refusal => fact.cluster(),
+                _ => continue,
+            };
+            if shared.clusters.first_timeout(cluster).is_some() {
+                check.cause = Cause::Outage(cluster.clone());
+            }
+        }
+        self
+    }
+
     pub(super) fn push(&mut self, mut check: Check, options: &MigrationOptions) {
         if check.status == CheckStatus::Block && check.risk.is_some_and(|risk| options.accepts(risk)) {
             check.status = CheckStatus::Warn;
@@ -188,7 +205,9 @@ pub(super) async fn run(
     if let Some(check) = batch.obstacles.get(topic) {
         preflight.push(check.clone(), options);
     }
-    let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else { return preflight };
+    let Some(entry) = state.topic.as_ref().filter(|_| is_checkable) else {
+        return preflight.with_outages(shared);
+    };
     let context = Context::new(shared, topic, &entry.value.cluster, options, state, batch);
     let checks = run_checks(&context).await;
     preflight.fence = context.fence.get().copied();
@@ -211,7 +230,7 @@ pub(super) async fn run(
         ));
     }
     preflight.checks.sort_by_key(|check| (check.name == "history", check.name.starts_with("target-")));
-    preflight
+    preflight.with_outages(shared)
 }
 
 /// Returns the coordinator's own dry run, and adds the brokers' responses to `state`.

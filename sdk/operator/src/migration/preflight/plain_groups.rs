@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use zms_core::{
     metadata::name::TopicName,
-    migration::{Check, Risk},
+    migration::{Cause, Check, Risk},
     zmsctl,
 };
 
@@ -75,13 +75,14 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
                 detail,
                 format!("restart each once it is ready: {}", zmsctl!("migrate status {}", topic)),
             )
+            .because(Cause::PlainGroups)
             .limited(LIMIT),
         );
     } else if !context.is_forced()
         && let Some(cause) = context.source_groups().await.unknown.first()
     {
         let detail = format!("a plain group that is not found on {source} gets no start offsets");
-        checks.push(Check::unknown(CHECK, detail, cause.remedy.clone().unwrap_or_default()));
+        checks.push(Check::unknown(CHECK, detail, cause.advice()));
     }
     if !context.is_forced() && is_return(context.state, target) {
         checks.extend(context.groups_on(target).await.unknown.iter().filter(|gap| gap.is_unread()).cloned());
@@ -117,9 +118,12 @@ async fn check_group(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
             let detail = format!(
                 "plain group {name} {activity}, and gets no new records until it is restarted on {target}"
             );
-            Check::block(NAME, detail, "stop those consumers").unless_accepted(Risk::ConsumerRestarts)
+            Check::block(NAME, detail, "stop those consumers")
+                .because(Cause::RunningPlainGroup(name.as_str().into()))
+                .unless_accepted(Risk::ConsumerRestarts)
         }
-        None => Check::warn(NAME, format!("plain group {name} is stopped, and {next}"), wait),
+        None => Check::warn(NAME, format!("plain group {name} is stopped, and {next}"), wait)
+            .because(Cause::StoppedPlainGroup(name.as_str().into())),
     };
     context.plain_rows.lock().push(PlannedGroup {
         name: name.clone(),
@@ -127,7 +131,7 @@ async fn check_group(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
         running: tracked.described.contains_key(on).then_some(activity.is_some()),
         unread,
         next,
-        stands_for: Some(usual.detail.clone()),
+        stands_for: Some(usual.cause.clone()).filter(|cause| *cause != Cause::Other),
     });
     let mut checks = vec![obstacle.unwrap_or(usual)];
     checks.extend(without_commits(context, tracked));
@@ -165,6 +169,7 @@ fn without_commits(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
             detail,
             format!("if it never commits: {}", zmsctl!("group remove {}", name)),
         )
+        .because(Cause::Backlog(name.as_str().into()))
     });
     skips.into_iter().chain(stall).collect()
 }

@@ -2,7 +2,7 @@
 
 use zms_core::{
     metadata::name::TopicName,
-    migration::{Blocker, Check, MigrationPlan, Mode, Warning},
+    migration::{Blocker, Cause, Check, MigrationPlan, Mode, Warning},
     zmsctl,
 };
 
@@ -97,12 +97,12 @@ pub(super) fn from_refusal(topic: &TopicName, refusal: &Blocker) -> Check {
         Blocker::MixedGroup { .. } => (CLIENTS, "give one of the consumers its own group".to_owned()),
         _ => (REGISTRY, "zmsctl doctor".to_owned()),
     };
-    Check::block(name, refusal.to_string(), remedy)
+    Check::block(name, refusal.to_string(), remedy).because(Cause::Refusal(Box::new(refusal.clone())))
 }
 
 fn from_warning(warning: &Warning) -> Check {
     let detail = warning.to_string();
-    match warning {
+    let check = match warning {
         Warning::WillBeCreated { .. } | Warning::WillBeOpened { .. } => Check::pass("target-topic", detail),
         Warning::WillRest { .. } => Check::pass(REGISTRY, detail),
         Warning::SettingDiffers { .. } => Check::warn(
@@ -137,5 +137,6 @@ fn from_warning(warning: &Warning) -> Check {
             Check::warn(CLIENTS, detail, zmsctl!("group set {} --suspend false", group).to_string())
         }
         _ => Check::warn(REGISTRY, detail, "zmsctl doctor"),
-    }
+    };
+    check.because(Cause::Warning(Box::new(warning.clone())))
 }

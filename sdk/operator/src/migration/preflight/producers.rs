@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 use zms_core::{
     metadata::{Format, path},
-    migration::{Check, Mode, Risk},
+    migration::{Check, Mode, Remedy, Risk},
     stats::statistics::is_internal,
     zmsctl,
 };
@@ -37,7 +37,12 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     if let Some(period) = context.options.awaits_producers() {
         return vec![awaited(context, period)];
     }
-    let remedy = format!("stop any such producer and point it to {} after the migration", context.target);
+    let stop = |can_await, may_be_java| Remedy::StopProducers {
+        target: context.target.clone(),
+        can_await,
+        may_be_java,
+    };
+    let remedy = stop(false, false);
     let consequence =
         format!("an unregistered producer stays on the source, where {}", context.effect_on_producers());
     vec![match observe(context).await {
@@ -63,13 +68,10 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
                     remedy,
                 )
             } else {
-                let java =
-                    if has_zms_format(context) { "; if it is ZMS's Java producer, use --legacy" } else { "" };
                 let can_wait =
                     context.options.clone().await_producers(Duration::MAX).awaits_producers().is_some();
-                let wait =
-                    if can_wait { ", or leave the source open for it with --await-producers" } else { "" };
-                Check::block(NAME, detail, remedy + wait + java).unless_accepted(Risk::StrandedProducers)
+                Check::block(NAME, detail, stop(can_wait, has_zms_format(context)))
+                    .unless_accepted(Risk::StrandedProducers)
             }
         }
     }]

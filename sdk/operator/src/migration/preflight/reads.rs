@@ -4,7 +4,7 @@
 use futures_util::future::{join_all, join3};
 use zms_core::{
     metadata::name::ClusterName,
-    migration::{Blocker, BrokerQuery, Check, CheckStatus, FenceKind, FenceQuery, Mode},
+    migration::{Blocker, BrokerQuery, Cause, Check, CheckStatus, FenceKind, FenceQuery, Mode},
     zmsctl,
 };
 
@@ -63,7 +63,7 @@ impl Failure {
         } else {
             zmsctl!("doctor --topic {} --to {}", context.topic, self.cluster).to_string()
         };
-        Check::block(NAME, self.detail, remedy)
+        Check::block(NAME, self.detail, remedy).because(Cause::FailedRead(self.cluster))
     }
 }
 

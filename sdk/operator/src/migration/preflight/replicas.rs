@@ -2,7 +2,7 @@
 
 use zms_core::{
     metadata::name::ClusterName,
-    migration::{Check, Risk},
+    migration::{Cause, Check, Risk},
 };
 
 use super::context::Context;
@@ -22,7 +22,8 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         let minimum = minimum.and_then(|value| value.parse().ok()).unwrap_or(1);
         checks.push(
             match context.inspect(cluster, |brokers, topic, timeout| brokers.replicas(topic, timeout)).await {
-                Ok(partitions) => verdict(cluster, &partitions, minimum),
+                Ok(partitions) => verdict(cluster, &partitions, minimum)
+                    .because(Cause::UnhealthyPartitions(cluster.clone())),
                 Err(error) => unreadable(NAME, "the replicas", cluster, &error),
             },
         );

@@ -3,7 +3,7 @@
 use futures_util::future::{join, join_all};
 use zms_core::{
     metadata::name::{ClusterName, GroupName},
-    migration::{BrokerQuery, BrokerResponse, Check, Commit},
+    migration::{BrokerQuery, BrokerResponse, Cause, Check, Commit},
 };
 
 use super::context::Context;
@@ -33,6 +33,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
 pub(super) fn missing(right: &str, cluster: &ClusterName, purpose: &str) -> Check {
     let detail = format!("this principal lacks {right} on {cluster}, which the migration needs to {purpose}");
     Check::block(NAME, detail, format!("grant {right} on {cluster}"))
+        .because(Cause::MissingRight(purpose.into()))
 }
 
 /// The coordinator has already read the settings wherever the topic exists.
@@ -79,11 +80,14 @@ async fn source_read(context: &Context<'_>) -> Option<Check> {
                 "this principal lacks Read on topic {topic} on {source}: if the log ends in an offset gap, the migration \
                  cannot confirm that a group without SDK members has finished"
             );
-            Some(Check::warn(NAME, detail, format!("grant Read on topic {topic} on {source}")))
+            Some(
+                Check::warn(NAME, detail, format!("grant Read on topic {topic} on {source}"))
+                    .because(Cause::MissingRight("confirm the end of a backlog".into())),
+            )
         }
         Err(error) => {
             let detail = format!("cannot read the rights on the topic on {source}: {error}");
-            Some(Check::unknown(NAME, detail, doctor(source)))
+            Some(Check::unknown(NAME, detail, doctor(source)).because(Cause::FailedRead(source.clone())))
         }
     }
 }

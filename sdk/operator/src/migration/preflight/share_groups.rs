@@ -1,7 +1,7 @@
 //! Reports the share groups that may read the topic. No migration can give them start offsets.
 
 use zms_core::{
-    migration::{Check, Risk, hand_over::ShareGroup},
+    migration::{Cause, Check, Risk, hand_over::ShareGroup},
     zmsctl,
 };
 
@@ -49,7 +49,7 @@ fn on_source(context: &Context<'_>, group: &ShareGroup) -> Check {
         let dismissal = zmsctl!("migrate dismiss {} {}", topic, name).to_string();
         remedy = format!("{remedy}, or if it does not read the topic: {dismissal}");
     }
-    Check::block(NAME, detail, remedy).unless_accepted(Risk::ConsumerRestarts)
+    Check::block(NAME, detail, remedy).because(Cause::ShareGroup).unless_accepted(Risk::ConsumerRestarts)
 }
 
 fn left_behind(context: &Context<'_>, group: &ShareGroup) -> Option<Check> {

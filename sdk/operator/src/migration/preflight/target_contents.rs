@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use zms_core::{
     metadata::name::GroupName,
-    migration::{Check, PartitionEnds},
+    migration::{Cause, Check, PartitionEnds},
     zmsctl,
 };
 
@@ -28,7 +28,10 @@ async fn check(context: &Context<'_>) -> Result<Vec<Check>, String> {
             "the topic already has records on {target} (up to {records}): migrating groups without offsets there skip \
              them, and new groups can read them"
         );
-        checks.push(Check::warn(NAME, detail, "nothing, if they are from an earlier stay of the topic"));
+        checks.push(
+            Check::warn(NAME, detail, "nothing, if they are from an earlier stay of the topic")
+                .because(Cause::RecordsOnTarget),
+        );
     }
     let open = open_partitions(context, target, &ends).await?;
     if !open.is_empty() {
@@ -76,5 +79,5 @@ async fn check_group(context: &Context<'_>, group: &GroupName, ends: &[Partition
         "group {group} has offsets on {target}, and would first consume existing records there (up to {unread})"
     );
     let remedy = format!("review them: {}", zmsctl!("group lag {} --cluster {}", group, target));
-    (unread > 0).then(|| Check::warn(NAME, detail, remedy))
+    (unread > 0).then(|| Check::warn(NAME, detail, remedy).because(Cause::OffsetsOnTarget))
 }

@@ -1,7 +1,7 @@
 //! Keeps a migration from writing to another team's topic of the same name.
 
 use zms_core::{
-    migration::{BrokerQuery, BrokerResponse, Check, CopyFacts, Owner, WriteState},
+    migration::{BrokerQuery, BrokerResponse, Cause, Check, CopyFacts, Owner, WriteState},
     zmsctl,
 };
 
@@ -24,14 +24,14 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         Ok(Some(signs)) => {
             let detail =
                 format!("a topic of this name on {target} has {signs}, and nothing shows that it is ours");
-            vec![Check::block(NAME, detail, remedy)]
+            vec![Check::block(NAME, detail, remedy).because(Cause::ForeignTarget)]
         }
         Err(reason) => {
             let detail = format!("cannot tell whose topic of this name is on {target}: {reason}");
             let remedy = "fix the cause, and run the command again";
             // The standby was checked when it was set, so a failed request must not prevent a failover.
             let verdict = if is_for_standby(context) { Check::warn } else { Check::block };
-            vec![verdict(NAME, detail, remedy)]
+            vec![verdict(NAME, detail, remedy).because(Cause::FailedRead(target.clone()))]
         }
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zms_core::{
     metadata::name::ClusterName,
-    migration::{Check, PartitionEnds, Risk},
+    migration::{Cause, Check, PartitionEnds, Risk},
 };
 
 use super::context::Context;
@@ -44,7 +44,9 @@ async fn check(context: &Context<'_>) -> Result<Check, String> {
             first_few(open),
             context.effect_on_producers()
         );
-        return Ok(Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedProducers));
+        return Ok(Check::block(NAME, detail, remedy)
+            .because(Cause::OpenTransaction)
+            .unless_accepted(Risk::StrandedProducers));
     }
     let recent = context.written_recently().await?;
     let tails = (0..).zip(&ends).filter_map(|(partition, ends)| {
@@ -75,7 +77,7 @@ async fn check(context: &Context<'_>) -> Result<Check, String> {
         Err(error) => {
             let detail =
                 format!("no transaction is open on {source}, but recent ones cannot be detected: {error}");
-            Ok(Check::unknown(NAME, detail, doctor(source)))
+            Ok(Check::unknown(NAME, detail, doctor(source)).because(Cause::FailedRead(source.clone())))
         }
     }
 }

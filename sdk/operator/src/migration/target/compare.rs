@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use zms_core::{
     metadata::name::ClusterName,
-    migration::{Check, Risk},
+    migration::{Cause, Check, Risk},
 };
 
 use super::{
@@ -80,7 +80,11 @@ impl Comparison<'_> {
             let detail =
                 format!("the replication factor is {before} on the source and {factor} on {cluster}");
             let remedy = format!("{add_replicas} on {cluster}, {before} in all");
-            checks.push(Check::block(REPLICATION, detail, remedy).unless_accepted(Risk::FewerReplicas));
+            checks.push(
+                Check::block(REPLICATION, detail, remedy)
+                    .because(Cause::Replication)
+                    .unless_accepted(Risk::FewerReplicas),
+            );
         }
         let minimum = min_in_sync(&self.target.settings);
         if factor < minimum {
@@ -94,9 +98,11 @@ impl Comparison<'_> {
             );
             let is_as_durable = factor >= before.min(min_in_sync(&self.source.settings));
             checks.push(if rule == MinInSyncRule::Capped && is_as_durable {
-                Check::warn(REPLICATION, detail, lower_minimum)
+                Check::warn(REPLICATION, detail, lower_minimum).because(Cause::Replication)
             } else {
-                Check::block(REPLICATION, detail, lower_minimum).unless_accepted(Risk::UnderMinIsr)
+                Check::block(REPLICATION, detail, lower_minimum)
+                    .because(Cause::Replication)
+                    .unless_accepted(Risk::UnderMinIsr)
             });
         }
         if checks.is_empty() {
@@ -129,7 +135,9 @@ impl Comparison<'_> {
             let detail =
                 format!("{name} is {before} on the source, and its default on {cluster} cannot be read");
             let remedy = format!("to compare it, grant DescribeConfigs on cluster {cluster}");
-            return PRESERVED.contains(&name).then(|| Check::unknown(SETTINGS, detail, remedy));
+            return PRESERVED
+                .contains(&name)
+                .then(|| Check::unknown(SETTINGS, detail, remedy).because(Cause::Setting(name.into())));
         };
         if after == before || !self.is_compared(name) {
             return None;
@@ -147,10 +155,11 @@ impl Comparison<'_> {
         }
         let remedy = format!("set {name}={before} on the topic on {cluster}");
         Some(match self.risk(name) {
-            Some((risk, effect)) => {
-                Check::block(SETTINGS, format!("{detail}: {effect}"), remedy).unless_accepted(risk)
-            }
-            None => Check::warn(SETTINGS, detail, format!("unless this is intended, {remedy}")),
+            Some((risk, effect)) => Check::block(SETTINGS, format!("{detail}: {effect}"), remedy)
+                .because(Cause::Setting(name.into()))
+                .unless_accepted(risk),
+            None => Check::warn(SETTINGS, detail, format!("unless this is intended, {remedy}"))
+                .because(Cause::Setting(name.into())),
         })
     }
 
@@ -205,7 +214,11 @@ impl Comparison<'_> {
             "{DECOMPRESSED_LIMIT} is {after} on the target: it rejects compressed records that the source accepts"
         );
         let remedy = format!("set {DECOMPRESSED_LIMIT}={before} on the topic on {}", self.cluster);
-        Some(Check::block(SETTINGS, detail, remedy).unless_accepted(Risk::SmallerMessageLimit))
+        Some(
+            Check::block(SETTINGS, detail, remedy)
+                .because(Cause::Setting(DECOMPRESSED_LIMIT.into()))
+                .unless_accepted(Risk::SmallerMessageLimit),
+        )
     }
 
     fn timestamp_bound(&self, bound: &str) -> Option<Check> {
@@ -219,10 +232,16 @@ impl Comparison<'_> {
             shown(before),
             shown(after)
         );
-        Some(Check::warn(
-            SETTINGS,
-            detail,
-            format!("if producers set such timestamps, set {name}={before} on the topic on {}", self.cluster),
-        ))
+        Some(
+            Check::warn(
+                SETTINGS,
+                detail,
+                format!(
+                    "if producers set such timestamps, set {name}={before} on the topic on {}",
+                    self.cluster
+                ),
+            )
+            .because(Cause::Setting(bound.into())),
+        )
     }
 }

@@ -116,7 +116,8 @@ impl TargetTopic<'_> {
                 *remedy = format!(
                     "unless this is intended, change the brokers of {}; a topic has no settings there",
                     self.target
-                );
+                )
+                .into();
             }
         }
         checks

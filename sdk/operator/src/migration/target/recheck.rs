@@ -27,7 +27,7 @@ pub(in crate::migration) async fn recheck(
         "Otherwise"
     };
     let block = |check: Check| {
-        let fix = check.remedy.unwrap_or_default();
+        let fix = check.advice();
         let remedy = format!(
             "{fix}, then run `{}`. {when}: {}",
             zmsctl!("migrate resume {}", topic),

@@ -1,6 +1,6 @@
 //! Reports records that a history copy has left on the source.
 
-use zms_core::migration::{BrokerQuery, BrokerResponse, Check};
+use zms_core::migration::{BrokerQuery, BrokerResponse, Check, Remedy, Risk};
 
 use super::Migration;
 
@@ -10,9 +10,7 @@ pub(super) const NAME: &str = "history";
 pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
     let (copy, source) = (migration.record.history_copy()?, migration.source);
     let incomplete = |reason: String| {
-        let remedy = format!(
-            "keep the topic on {source} until the missing keys have been sent again or are not needed; `zmsctl cluster drain` then takes --accept-history-loss"
-        );
+        let remedy = Remedy::KeepSource { source: source.clone(), then_accept: Risk::HistoryLoss };
         Some(Check::warn(NAME, format!("the copied history is incomplete: {reason}"), remedy))
     };
     if copy.is_abandoned {

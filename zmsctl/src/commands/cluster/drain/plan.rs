@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use zms_core::{command::quoted, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{Check, MigrationPlan, Preflight, Risk, TopicPlan},
+    migration::{Check, MigrationPlan, Preflight, Remedy, Risk, TopicPlan},
 };
 
 use super::{Choices, Drain, describe_loads, report::unregistered};
@@ -17,6 +17,7 @@ use crate::{
         migration::{
             checklist::limits,
             digest::{Digest, Finding, group_lines},
+            remedy::override_flag,
         },
         placement::spread::Spread,
     },
@@ -31,7 +32,6 @@ use crate::{
 
 /// Long enough for the restart of a producer that sends all the time.
 const AWAIT_PRODUCERS: &str = "--await-producers=2m";
-const ACCEPT_RESTARTS: &str = "--accept-restarts";
 
 impl Drain<'_> {
     pub(super) async fn plan(&self) -> Result<View, CommandError> {
@@ -159,7 +159,7 @@ impl Drain<'_> {
             return Ok(format!("Next, after you have resolved each block: {plan}"));
         }
         // Accepting the restarts changes no check.
-        if flags.iter().any(|flag| flag != ACCEPT_RESTARTS) {
+        if digest.blocks().any(|block| block.check.risk != Some(Risk::ConsumerRestarts)) {
             let words = [self.words.clone(), flags].concat();
             let changed = Drain { choices: Choices::parse(&words)?, words, ..*self };
             if Plan::blocked(&changed.check().await?.0).next().is_some() {
@@ -173,24 +173,24 @@ impl Drain<'_> {
 /// A drain usually needs the history of few topics, and `--copy-history` excludes `--await-producers`.
 pub(super) fn advise_copy_by_topic(digest: &mut Digest) {
     for remedy in digest.findings.iter_mut().filter_map(|finding| finding.check.remedy.as_mut()) {
-        *remedy = remedy.replace("add --copy-history", "add --copy-history-of TOPIC");
+        if let Remedy::CopyHistory { is_optional } = *remedy {
+            let condition = if is_optional { " if the history is still needed" } else { "" };
+            *remedy = format!("add --copy-history-of TOPIC{condition}").into();
+        }
     }
-}
-
-fn needs_history(check: &Check) -> bool {
-    check.name == "history"
-        && check.risk == Some(Risk::HistoryLoss)
-        && check.remedy.as_deref() == Some("add --copy-history")
 }
 
 /// Returns `None` for a block that needs a repair, or that only a loss overrides.
 fn flags_for(Finding { check, topics }: &Finding) -> Option<Vec<String>> {
     if check.risk == Some(Risk::ConsumerRestarts) {
-        Some(vec![ACCEPT_RESTARTS.to_owned()])
-    } else if needs_history(check) {
-        Some(topics.iter().map(|topic| format!("--copy-history-of={topic}")).collect())
-    } else {
-        check.remedy.as_ref()?.contains("--await-producers").then(|| vec![AWAIT_PRODUCERS.to_owned()])
+        return Some(vec![override_flag(Risk::ConsumerRestarts)?.to_owned()]);
+    }
+    match check.remedy.as_ref()? {
+        Remedy::CopyHistory { .. } => {
+            Some(topics.iter().map(|topic| format!("--copy-history-of={topic}")).collect())
+        }
+        Remedy::StopProducers { can_await: true, .. } => Some(vec![AWAIT_PRODUCERS.to_owned()]),
+        _ => None,
     }
 }
 

@@ -7,7 +7,7 @@ use zms_core::zmsctl;
 use zms_sdk::{
     TopicName,
     admin::AdminError,
-    migration::{DrainProgress, Inventory, Mode, Preflight},
+    migration::{DrainProgress, Inventory, MigrationOutcome, Mode, Preflight, TopicState},
 };
 
 use super::Drain;
@@ -24,6 +24,7 @@ use crate::{
             digest::Digest,
             drain_job::DrainJob,
             drain_result::{TopicCounts, remainder_failure},
+            likeness::Likeness,
         },
     },
     output::{
@@ -32,7 +33,7 @@ use crate::{
     },
     text::{
         details::is_verbose,
-        fold::{LINE_OF_NAMES, by_key, names_within, shape},
+        fold::{LINE_OF_NAMES, by_key, names_within},
         plural, topics_in_place,
     },
     wrap,
@@ -156,17 +157,34 @@ fn results(ended: &DrainProgress, preflights: &BTreeMap<TopicName, Preflight>) -
     let mut lines = [digest.warnings(), digest.decisions()].concat();
     let is_blocked =
         |topic: &str| preflights.iter().any(|(name, it)| name.as_str() == topic && !it.can_begin());
-    let topics = ended.topics.iter().map(|drained| drained.topic.as_str()).collect();
     let cells =
         rows.iter().map(|row| ["topic", "state", "detail"].map(|key| row[key].as_str().unwrap_or_default()));
-    let others = cells.filter(|[topic, state, _]| *state != "migrated" && !is_blocked(topic));
-    for alike in by_key(others, |[_, state, detail]| (*state, shape(detail, &topics))) {
-        let names = names_within(alike.iter().map(|[topic, ..]| *topic), LINE_OF_NAMES);
-        let [_, state, detail] = alike[0];
+    let others = cells
+        .zip(&ended.topics)
+        .filter(|([topic, ..], drained)| !has_migrated(&drained.state) && !is_blocked(topic));
+    for alike in by_key(others, |([_, state, _], drained)| (*state, likeness(&drained.state))) {
+        let names = names_within(alike.iter().map(|([topic, ..], _)| *topic), LINE_OF_NAMES);
+        let ([_, state, detail], _) = alike[0];
         let separator = if detail.is_empty() { "" } else { ": " };
         lines.push(wrap::hanging(&format!("  {state}: "), &format!("{names}{separator}{detail}")));
     }
     lines.into_iter().map(|line| line + "\n").collect()
+}
+
+fn has_migrated(state: &TopicState) -> bool {
+    matches!(state, TopicState::Ended(report) if matches!(report.ending, MigrationOutcome::Moved(_)))
+}
+
+fn likeness(state: &TopicState) -> Option<Likeness> {
+    match state {
+        TopicState::Waiting => None,
+        TopicState::Moving(progress) => Some(Likeness::Text(progress.phase.to_string())),
+        TopicState::Ended(report) => match &report.ending {
+            MigrationOutcome::Aborted(conflict) => Some(Likeness::Text(conflict.clone().unwrap_or_default())),
+            _ => None,
+        },
+        TopicState::Failed(error) => Some(Likeness::of_error(error)),
+    }
 }
 
 pub(super) fn unregistered(inventory: &Inventory) -> Value {

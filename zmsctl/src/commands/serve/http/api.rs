@@ -147,7 +147,7 @@ fn migrations(store: &Store, query: &Query) -> Selection {
     let (migrations, blockers) = (store.migrations.get(), store.blockers.lock().clone());
     let rows = migrations
         .with_json()
-        .map(|(row, json)| Row([Some(json), blockers.get(&row.key()).map(|it| &**it), None]));
+        .map(|(row, json)| Row([Some(json), blockers.get(&row.key()).map(|it| &it.columns), None]));
     (migrations.len(), query.select(rows))
 }
 
@@ -213,10 +213,8 @@ fn drains(store: &Store) -> Vec<Value> {
     let describe = |drain: &DrainStatus| {
         let mut waits = Vec::new();
         for row in migrations.iter().filter(|row| drain.running.contains(&row.topic)) {
-            let texts = blockers.get(&row.key()).and_then(|found| found["waitsFor"].as_array());
-            waits.extend(
-                texts.into_iter().flatten().filter_map(|text| Some((&*row.topic, text.as_str()?.to_owned()))),
-            );
+            let own = blockers.get(&row.key()).into_iter().flat_map(|found| &found.waits);
+            waits.extend(own.map(|wait| (&*row.topic, wait.clone())));
         }
         let mut value = json!(drain);
         value["counts"] = json!(drain.counts());

@@ -324,12 +324,13 @@ mod tests {
     }
 
     fn ready_group() -> HandOver {
-        use zms_sdk::migration::hand_over::{Restart, State};
+        use zms_sdk::migration::hand_over::{Reason, Restart, State};
         let cluster = "b".parse().unwrap();
         HandOver {
             topic: "orders".parse().unwrap(),
             group: "lake".to_owned(),
             state: State::Ready,
+            reason: Reason::HasFinished,
             cluster: "a".parse().unwrap(),
             members: Vec::new(),
             drained: true,

@@ -22,7 +22,7 @@ use crate::{
     error::CommandError,
     ops::{
         migration::{coordinators::Coordinators, drain_job::DrainStatus, messages, plain_groups, progress},
-        monitoring::store::{FinishedRow, MigrationRow, Rows, migration_key},
+        monitoring::store::{Blockers, FinishedRow, MigrationRow, Rows, migration_key},
     },
     text::plural,
     time::now_ms,
@@ -109,7 +109,8 @@ impl Collectors {
         let Ok(topic) = TopicName::new(&row.topic) else { return };
         if let Ok(Some(status)) = catch_panic(async { Ok(migrator.status(&topic).await?) }).await {
             let key = migration_key(topic.as_str(), &status.id, &status.phase.to_string());
-            self.store.blockers.lock().insert(key, Arc::new(blockers(&status)));
+            let found = Blockers { columns: blockers(&status), waits: progress::own_waits(&status) };
+            self.store.blockers.lock().insert(key, Arc::new(found));
         }
     }
 }
