@@ -154,8 +154,8 @@ fn all_problems_are_reported_in_one_run() {
     let ended = operator.run(&["doctor", "--wait", "15s", "-o", "json"]).expect(20);
     let report = ended.json();
     for (severity, subject, words) in [
-        ("error", "cluster dead1", "did not respond within 15s"),
-        ("error", "cluster dead2", "did not respond within 15s"),
+        ("error", "cluster dead1", "did not respond within 15 s"),
+        ("error", "cluster dead2", "did not respond within 15 s"),
         ("error", "cluster twin", "the registry has clusterId other"),
         ("warning", "clusters b and twin", "are the same cluster"),
         ("warning", "cluster plain", "sasl.password is stored in the registry in plain text"),

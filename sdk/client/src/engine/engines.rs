@@ -124,9 +124,10 @@ impl Engines {
         cluster: &ClusterSpec,
         own: &[(String, String)],
     ) -> Result<(&'a E, ClusterSpec), OpenError> {
-        let refused = |reason| OpenError::Config { cluster: cluster.name.to_string(), reason };
+        let name = || cluster.name.to_string();
         let client = ClientProperties::new(cluster, own);
-        self.secrets.check(&client).and_then(|()| client.check_address_protocols()).map_err(refused)?;
+        self.secrets.check(&client).map_err(|reason| OpenError::NotAllowed { cluster: name(), reason })?;
+        client.check_address_protocols().map_err(|reason| OpenError::Config { cluster: name(), reason })?;
         table.select(client.into_cluster())
     }
 

@@ -164,12 +164,28 @@ fn names(properties: &[(String, String)]) -> Vec<&str> {
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum OpenError {
-    /// A property is unknown, out of range, or not available in this build.
+    /// A property is unknown or out of range.
     #[error("cluster {cluster}: invalid client configuration: {reason}")]
     Config {
         /// The cluster.
         cluster: String,
         /// The client library's message.
+        reason: String,
+    },
+    /// A property needs a cargo feature that this build lacks.
+    #[error("cluster {cluster}: invalid client configuration: {reason}")]
+    MissingFeature {
+        /// The cluster.
+        cluster: String,
+        /// The property and the feature.
+        reason: String,
+    },
+    /// The secret policy does not allow a property of an entry, or the destination of a secret.
+    #[error("cluster {cluster}: invalid client configuration: {reason}")]
+    NotAllowed {
+        /// The cluster.
+        cluster: String,
+        /// What is not allowed, and the lists that would allow it.
         reason: String,
     },
     /// The brokers report another cluster id than the registry. The address is mistyped or has been reused.

@@ -196,7 +196,13 @@ impl ClientSettings {
         {
             interceptors.push(Arc::new(tokens.of(&cluster)));
         }
-        T::open(&self.config, &interceptors, context).map_err(|error| self.unusable(&self.reason(&error)))
+        T::open(&self.config, &interceptors, context).map_err(|error| {
+            let reason = self.reason(&error);
+            match features::missing(&error) {
+                Some(_) => OpenError::MissingFeature { cluster: self.cluster.clone(), reason },
+                None => self.unusable(&reason),
+            }
+        })
     }
 
     /// Returns a property's effective value, which may be librdkafka's default.

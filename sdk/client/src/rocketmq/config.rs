@@ -37,7 +37,8 @@ impl<'a> Settings<'a> {
             _ => return Err(self.invalid("property security.protocol has an invalid value")),
         };
         if has_tls && cfg!(not(feature = "ssl")) {
-            return Err(self.invalid("security.protocol requires TLS, which needs the cargo feature `ssl`"));
+            let reason = "security.protocol requires TLS, which needs the cargo feature `ssl`".to_owned();
+            return Err(OpenError::MissingFeature { cluster: self.cluster.name.to_string(), reason });
         }
         Ok(Security {
             access_key: self.access_key()?,

@@ -33,7 +33,8 @@ impl EntryName {
         }
     }
 
-    pub(super) fn kind(&self) -> &'static str {
+    /// Returns `cluster`, `topic` or `group`.
+    pub fn kind(&self) -> &'static str {
         match self {
             Self::Cluster(_) => "cluster",
             Self::Topic(_) => "topic",

@@ -14,6 +14,7 @@ use crate::{
     ops::doctor::{
         Request, Scope,
         finding::{self, Finding, Severity},
+        subject::Subject,
     },
     output::view::View,
     text::plural,
@@ -127,7 +128,7 @@ fn report(scope: &Scope, findings: &[Finding], output: Output) -> View {
 
 /// Reports an unreachable registry as a finding, so that the JSON output keeps its shape.
 fn no_registry(failure: CommandError, output: Output) -> View {
-    let finding = Finding::error("registry", failure.to_string())
+    let finding = Finding::error(Subject::registry(), failure.to_string())
         .means("running clients keep their current routes; changes do not reach them, and new clients may not start")
         .action("check that ZooKeeper is up and that --zk is correct, or increase --wait");
     let View::Report { value, text, .. } = report(&Scope::default(), &[finding], output) else {

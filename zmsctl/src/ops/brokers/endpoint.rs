@@ -5,7 +5,9 @@ use std::sync::Arc;
 use zms_sdk::{
     ClusterName,
     admin::{Admin, ClusterMeta},
-    spi::{ClusterAdmin, ClusterFault, ClusterSpec, Engine, Engines, MigrationClient, MigrationEngine},
+    spi::{
+        ClusterAdmin, ClusterFault, ClusterSpec, Engine, Engines, MigrationClient, MigrationEngine, OpenError,
+    },
 };
 
 use crate::error::CommandError;
@@ -36,7 +38,12 @@ impl Endpoint {
 
     /// Opens a client for topics and offsets. It connects at its first request.
     pub(crate) fn admin(&self) -> Result<Arc<dyn ClusterAdmin>, CommandError> {
-        self.engines.open_admin(&self.spec).map_err(|error| CommandError::Refused(error.to_string()))
+        self.open_admin().map_err(|error| CommandError::Refused(error.to_string()))
+    }
+
+    /// Like [`admin`](Self::admin), for a caller that tells the reasons of a failure apart.
+    pub(crate) fn open_admin(&self) -> Result<Arc<dyn ClusterAdmin>, OpenError> {
+        self.engines.open_admin(&self.spec)
     }
 
     /// Opens a client that can also list the cluster's groups, and a topic's replicas and own settings.

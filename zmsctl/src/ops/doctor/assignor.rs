@@ -10,6 +10,7 @@ use zms_sdk::{
 };
 
 use super::finding::Finding;
+use super::subject::Subject;
 
 /// Compares the assignor of the live members with the entry, and with the consumers that are registered to join them.
 pub(super) fn check(
@@ -19,7 +20,7 @@ pub(super) fn check(
     registered: &[LiveClient],
 ) -> Option<Finding> {
     let assignor = group.live_assignor()?;
-    let (subject, supported) = (format!("group {name}"), Assignor::parse(assignor));
+    let (subject, supported) = (Subject::new("group", &name), Assignor::parse(assignor));
     let lacks = |client| format!("its members use the assignor {assignor}, which {client} does not offer");
     let set = |value| zmsctl!("group set {} --consumer {}={}", name, ASSIGNOR_PROPERTY, value).to_string();
     let has_java = registered.iter().any(|client| kind(client) == Some(Peer::RangeOnly));

@@ -9,6 +9,7 @@ use zms_core::{
 };
 use zms_sdk::{ClusterName, TopicName, migration::CLUSTER_BOUND, spi::TopicConfig};
 
+use super::subject::Subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
@@ -24,7 +25,7 @@ use crate::{
 pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let inventory = &match Inventory::new(context).await {
         Ok(inventory) => inventory,
-        Err(failure) => return vec![unread("registry".to_owned(), &failure.into())],
+        Err(failure) => return vec![unread(Subject::registry(), &failure.into())],
     };
     let may_have_copies = |name: &&String| {
         let has_second_cluster =
@@ -36,7 +37,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec
     let checks = stream::iter(topics.collect::<Vec<_>>()).map(|name| async move {
         let topic = match inventory.topic(&name).await {
             Ok(topic) => topic,
-            Err(problem) => return vec![unread(format!("topic {name}"), &problem)],
+            Err(problem) => return vec![unread(Subject::new("topic", &name), &problem)],
         };
         let Some(entry) = &topic.entry else { return Vec::new() };
         let gate = entry.gate.as_ref().map(|gate| &gate.cluster);
@@ -100,7 +101,7 @@ fn wanted(home: &TopicConfig, copy: &TopicConfig) -> Settings {
 fn finding(topic: &TopicName, cluster: &ClusterName, settings: &Settings, is_idle: bool) -> Option<Finding> {
     let pairs = settings.iter().filter_map(|(name, value)| Some(format!("{name}={}", value.as_ref()?)));
     let pairs = Some(pairs.collect::<Vec<_>>()).filter(|pairs| !pairs.is_empty())?;
-    let subject = format!("topic {topic}");
+    let subject = Subject::new("topic", &topic);
     let found = format!("its copy on {cluster} does not have {}", pairs.join(", "));
     let finding = if is_idle {
         Finding::note(subject, found).means("a migration to that cluster would change the topic's configs")
@@ -112,13 +113,13 @@ fn finding(topic: &TopicName, cluster: &ClusterName, settings: &Settings, is_idl
 }
 
 fn unknown(topic: &TopicName, cluster: &ClusterName, problem: &Problem, is_idle: bool) -> Finding {
-    let subject = format!("topic {topic}");
+    let subject = Subject::new("topic", &topic);
     let found = format!("the configs of its copy on {cluster} were not compared: {problem}");
     let finding = if is_idle { Finding::note(subject, found) } else { Finding::warning(subject, found) };
     finding.means("that copy may have other configs").action("fix the cause, and run the command again")
 }
 
-fn unread(subject: String, problem: &Problem) -> Finding {
+fn unread(subject: Subject, problem: &Problem) -> Finding {
     Finding::warning(subject, format!("the configs of copies were not compared: {problem}"))
         .means("a copy may have other configs")
         .action("fix the cause, and run the command again")

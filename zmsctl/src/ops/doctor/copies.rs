@@ -5,6 +5,7 @@ use futures_util::{StreamExt, future::join_all, stream};
 use zms_core::{migration::Owner, zmsctl};
 use zms_sdk::{ClusterName, TopicName};
 
+use super::subject::Subject;
 use super::{
     Request,
     finding::Finding,
@@ -47,7 +48,7 @@ async fn on_cluster(
         namesake(inventory, topic, cluster).await.unwrap_or_else(|problem| {
             let found = format!("the owner of the topic of this name on {cluster} is unknown: {problem}");
             Some(
-                Finding::note(format!("topic {topic}"), found)
+                Finding::note(Subject::new("topic", &topic), found)
                     .means("it may belong to another application")
                     .action("correct that cause, and run this again"),
             )
@@ -57,7 +58,7 @@ async fn on_cluster(
     let users = inventory.users().await?;
     let takes_letters = |topic: &TopicName| topics.contains(topic) && users.dead_letters_in(topic).is_some();
     for left in inventory.left_behind(cluster, takes_letters).await? {
-        let finding = Finding::note(format!("cluster {cluster}"), left.describe(cluster));
+        let finding = Finding::note(Subject::new("cluster", &cluster), left.describe(cluster));
         findings.push(
             finding
                 .means("`zmsctl dlq` finds them only while this cluster is registered")
@@ -86,7 +87,7 @@ async fn namesake(
     {
         return Ok(None);
     }
-    let subject = format!("topic {name}");
+    let subject = Subject::new("topic", &name);
     let found = format!("a topic of this name on {cluster} is in use, and nothing shows that it is ours");
     let finding = if is_standby {
         Finding::warning(subject, found)

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use zms_sdk::ClusterName;
 
+use super::subject::Subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
@@ -44,7 +45,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec
                     .collect();
                 let found = format!("the default of {config} differs: {}", each.join(", "));
                 findings.push(
-                    Finding::warning(format!("pool {pool}"), found)
+                    Finding::warning(Subject::new("pool", &pool), found)
                         .means("a new topic that does not set it behaves according to where it is placed")
                         .action("give the brokers of the pool the same default"),
                 );

@@ -16,6 +16,7 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
+use super::subject::Subject;
 use super::{
     Request, UNLESS_RESTORED,
     finding::Finding,
@@ -75,7 +76,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
     }
     let checks = former.into_iter().map(|(cluster, topics)| async move {
         let found = former_cluster(context, cluster.clone(), topics).await;
-        found.unwrap_or_else(|error| vec![unchecked(format!("cluster {cluster}"), cluster, &error)])
+        found.unwrap_or_else(|error| vec![unchecked(Subject::new("cluster", &cluster), cluster, &error)])
     });
     findings.extend(join_all(checks).await.into_iter().flatten());
     findings
@@ -83,7 +84,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
 
 /// The finding for a write fence on a cluster that the topic's producers use.
 pub(super) fn fenced(topic: &str, cluster: &str, cause: &str) -> Finding {
-    Finding::error(format!("topic {topic}"), format!("is closed on cluster {cluster}: {cause}"))
+    Finding::error(Subject::new("topic", &topic), format!("is closed on cluster {cluster}: {cause}"))
         .means("every send is refused; a migration fences a topic on the cluster that it leaves")
         .action(format!(
             "{UNLESS_RESTORED}; if the topic belongs there, run `{}`",
@@ -116,7 +117,7 @@ async fn recorded_fence(
             .then(|| fenced(topic.as_str(), cluster.as_str(), &format!("the {kind} fence is in place"))),
         Err(error) => Some(
             Finding::warning(
-                format!("topic {topic}"),
+                Subject::new("topic", &topic),
                 format!("may have the {kind} fence on cluster {cluster}: {error}"),
             )
             .means("a migration has set one there, under which every send is refused")
@@ -146,10 +147,10 @@ async fn former_cluster(
                 Err(error) if error.kind == FailureKind::UnknownTopic => {}
                 // A dead cluster costs one timeout.
                 Err(error) if error.kind == FailureKind::Unreachable => {
-                    findings.push(unchecked(format!("cluster {cluster}"), &cluster, &error));
+                    findings.push(unchecked(Subject::new("cluster", &cluster), &cluster, &error));
                     break;
                 }
-                Err(error) => findings.push(unchecked(format!("topic {}", topic.name), &cluster, &error)),
+                Err(error) => findings.push(unchecked(Subject::new("topic", &topic.name), &cluster, &error)),
             }
         }
         Ok((findings, fenced))
@@ -165,10 +166,10 @@ async fn missing_fence(migrator: &Migrator, topic: &TopicName, cluster: &Cluster
     let found = match migrator.is_fully_fenced(topic, cluster).await {
         Ok(true) => return None,
         Ok(false) => format!("has lost its write fence on its former cluster {cluster}"),
-        Err(error) => return Some(unchecked(format!("topic {topic}"), cluster, &error)),
+        Err(error) => return Some(unchecked(Subject::new("topic", &topic), cluster, &error)),
     };
     Some(
-        Finding::warning(format!("topic {topic}"), found)
+        Finding::warning(Subject::new("topic", &topic), found)
             .means("a producer that did not follow can write records there that no group reads")
             .action(format!(
                 "pause the tool that manages the topic and restore the fence, or give it up once no producer \
@@ -185,7 +186,7 @@ impl FormerTopic {
         cluster: &ClusterName,
         timeout: Duration,
     ) -> Result<Option<Finding>, EngineError> {
-        let (topic, subject) = (&self.name, format!("topic {}", self.name));
+        let (topic, subject) = (&self.name, Subject::new("topic", &self.name));
         let mut records = 0;
         for (index, (partition, log)) in (0..).zip(client.log_ranges(topic, timeout)?).enumerate() {
             // A shorter log belongs to a topic that was created again.
@@ -227,7 +228,7 @@ impl FormerTopic {
     }
 }
 
-fn unchecked(subject: String, cluster: &ClusterName, error: &dyn std::fmt::Display) -> Finding {
+fn unchecked(subject: Subject, cluster: &ClusterName, error: &dyn std::fmt::Display) -> Finding {
     Finding::warning(subject, format!("writes to {cluster} after a migration are unknown: {error}"))
         .without_reading(cluster.as_str())
         .means("a producer that did not follow may have left records there")

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
+use super::subject::Subject;
 use crate::text::{first_few, sanitize};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -31,8 +32,7 @@ impl Severity {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(crate) struct Finding {
     pub(crate) severity: Severity,
-    /// `registry`, or the kind and name of an entry: `topic orders`.
-    pub(crate) subject: String,
+    pub(crate) subject: Subject,
     pub(crate) found: String,
     pub(crate) meaning: String,
     pub(crate) action: String,
@@ -42,6 +42,12 @@ pub(crate) struct Finding {
     /// Whether this finding says why that cluster cannot be read.
     #[serde(skip)]
     is_cause: bool,
+    /// Whether `found` begins with the subject.
+    #[serde(skip)]
+    names_subject: bool,
+    /// Whether it notes that a topic accepts larger messages than its clients or replicas expect.
+    #[serde(skip)]
+    pub(super) is_about_large_limit: bool,
 }
 
 /// A finding that stands for the equal ones of several entries.
@@ -49,23 +55,27 @@ pub(crate) struct Finding {
 pub(crate) struct Merged {
     #[serde(flatten)]
     pub(crate) finding: Finding,
-    pub(crate) subjects: Vec<String>,
+    pub(crate) subjects: Vec<Subject>,
+    /// The kind of the subjects.
+    pub(crate) kind: String,
+    /// The names of the subjects.
+    pub(crate) names: Vec<String>,
 }
 
 impl Finding {
-    pub(crate) fn error(subject: impl Into<String>, found: impl Into<String>) -> Self {
+    pub(crate) fn error(subject: impl Into<Subject>, found: impl Into<String>) -> Self {
         Self::new(Severity::Error, subject, found)
     }
 
-    pub(crate) fn warning(subject: impl Into<String>, found: impl Into<String>) -> Self {
+    pub(crate) fn warning(subject: impl Into<Subject>, found: impl Into<String>) -> Self {
         Self::new(Severity::Warning, subject, found)
     }
 
-    pub(crate) fn note(subject: impl Into<String>, found: impl Into<String>) -> Self {
+    pub(crate) fn note(subject: impl Into<Subject>, found: impl Into<String>) -> Self {
         Self::new(Severity::Note, subject, found)
     }
 
-    fn new(severity: Severity, subject: impl Into<String>, found: impl Into<String>) -> Self {
+    fn new(severity: Severity, subject: impl Into<Subject>, found: impl Into<String>) -> Self {
         let (meaning, action) = (String::new(), String::new());
         Self {
             severity,
@@ -75,6 +85,8 @@ impl Finding {
             action,
             unread_cluster: None,
             is_cause: false,
+            names_subject: false,
+            is_about_large_limit: false,
         }
     }
 
@@ -100,17 +112,26 @@ impl Finding {
         Self { is_cause: true, ..self.without_reading(cluster) }
     }
 
+    pub(super) fn naming_its_subject(self) -> Self {
+        Self { names_subject: true, ..self }
+    }
+
+    pub(super) fn about_large_limit(self) -> Self {
+        Self { is_about_large_limit: true, ..self }
+    }
+
     /// Formats this finding once for all of `subjects`, of which its own is the first.
-    fn text(&self, subjects: &[&str]) -> String {
-        let shown = [&self.subject, &self.found, &self.meaning, &self.action].map(|text| sanitize(text));
+    fn text(&self, subjects: &[&Subject]) -> String {
+        let shown =
+            [&self.subject.to_string(), &self.found, &self.meaning, &self.action].map(|text| sanitize(text));
         let [subject, found, meaning, action] = shown;
         let severity = self.severity.as_str();
         if subjects.len() == 1 {
-            let found = found.strip_prefix(&format!("{subject}: ")).unwrap_or(&found);
-            return format!("{severity:<8} {subject}: {found}\n         {meaning}\n         do: {action}\n");
+            let prefix = if self.names_subject { String::new() } else { format!("{subject}: ") };
+            return format!("{severity:<8} {prefix}{found}\n         {meaning}\n         do: {action}\n");
         }
-        let (kind, _) = kind_and_name(&subject);
-        let names: Vec<&str> = subjects.iter().map(|subject| kind_and_name(subject).1).collect();
+        let kind = &self.subject.kind;
+        let names: Vec<&str> = subjects.iter().map(|subject| subject.name.as_str()).collect();
         let names =
             sanitize(&if self.severity == Severity::Note { first_few(&names) } else { names.join(", ") });
         format!(
@@ -128,9 +149,11 @@ pub(crate) fn list(findings: &[Finding]) -> String {
 
 /// Merges findings as [`list`] does.
 pub(crate) fn merged(findings: &[Finding]) -> Vec<Merged> {
-    let owned = |(finding, subjects): (&Finding, Vec<&str>)| Merged {
+    let owned = |(finding, subjects): (&Finding, Vec<&Subject>)| Merged {
         finding: finding.clone(),
-        subjects: subjects.into_iter().map(str::to_owned).collect(),
+        kind: finding.subject.kind.clone(),
+        names: subjects.iter().map(|subject| subject.name.clone()).collect(),
+        subjects: subjects.into_iter().cloned().collect(),
     };
     merge(findings).into_iter().map(owned).collect()
 }
@@ -141,8 +164,8 @@ pub(crate) fn count_listed(findings: &[Finding], severity: Severity) -> u64 {
 }
 
 /// Returns the first of each set of equal findings, with the subjects of the set.
-fn merge(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
-    let mut merged: Vec<(&Finding, Vec<&str>)> = Vec::new();
+fn merge(findings: &[Finding]) -> Vec<(&Finding, Vec<&Subject>)> {
+    let mut merged: Vec<(&Finding, Vec<&Subject>)> = Vec::new();
     let mut indexes = BTreeMap::new();
     let causes = findings.iter().filter(|finding| finding.is_cause);
     let down: Vec<_> = causes.filter_map(|finding| finding.unread_cluster.as_ref()).collect();
@@ -152,23 +175,17 @@ fn merge(findings: &[Finding]) -> Vec<(&Finding, Vec<&str>)> {
             && finding.unread_cluster.as_ref().is_some_and(|it| down.contains(&it))
     };
     for finding in findings.iter().filter(|finding| !repeats_outage(finding)) {
-        let key =
-            (finding.severity, kind_and_name(&finding.subject).0, sanitize(&finding.found), &finding.meaning);
+        let key = (finding.severity, &finding.subject.kind, sanitize(&finding.found), &finding.meaning);
         let index = *indexes.entry(key).or_insert_with(|| {
             merged.push((finding, Vec::new()));
             merged.len() - 1
         });
         let (_, subjects) = &mut merged[index];
-        if subjects.last() != Some(&finding.subject.as_str()) {
+        if subjects.last() != Some(&&finding.subject) {
             subjects.push(&finding.subject);
         }
     }
     merged
-}
-
-/// Splits a subject such as `topic orders`.
-pub(crate) fn kind_and_name(subject: &str) -> (&str, &str) {
-    subject.split_once(' ').unwrap_or((subject, ""))
 }
 
 #[cfg(test)]
@@ -177,9 +194,13 @@ mod tests {
 
     #[test]
     fn equal_findings_are_listed_once_and_errors_name_every_entry() {
-        let errors = (0..7).map(|number| Finding::error(format!("group g{number}"), "has no topic"));
-        let notes = (0..200).map(|number| Finding::note(format!("topic t{number}"), "has a single replica"));
-        let findings: Vec<_> = errors.chain(notes).chain([Finding::note("topic x", "is closed")]).collect();
+        let errors =
+            (0..7).map(|number| Finding::error(Subject::new("group", &format!("g{number}")), "has no topic"));
+        let notes = (0..200).map(|number| {
+            Finding::note(Subject::new("topic", &format!("t{number}")), "has a single replica")
+        });
+        let findings: Vec<_> =
+            errors.chain(notes).chain([Finding::note(Subject::new("topic", &"x"), "is closed")]).collect();
         let text = list(&findings);
         assert_eq!(text.lines().count(), 14, "{text}");
         assert_eq!(

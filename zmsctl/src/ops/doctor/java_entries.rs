@@ -4,6 +4,7 @@ use futures_util::{StreamExt, stream};
 use zms_core::migration::{Check, CheckStatus};
 use zms_sdk::admin::{Admin, AdminError, EntryName, Format};
 
+use super::subject::Subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::ops::CONCURRENCY;
 use crate::ops::migration::remedy;
@@ -30,18 +31,24 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Fin
 
 async fn check_entry(admin: &Admin, entry: EntryName) -> Vec<Finding> {
     match admin.check_java(&entry).await {
-        Ok(checks) => checks.into_iter().map(|check| finding(entry.to_string(), check)).collect(),
+        Ok(checks) => checks
+            .into_iter()
+            .map(|check| finding(Subject::new(entry.kind(), &entry.name()), check))
+            .collect(),
         // The registry check reports these.
         Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => Vec::new(),
         Err(error) => vec![
-            Finding::warning(entry.to_string(), format!("was not checked for ZMS's Java clients: {error}"))
-                .means("its format or ACL may stop them")
-                .action("run `zmsctl doctor` again"),
+            Finding::warning(
+                Subject::new(entry.kind(), &entry.name()),
+                format!("was not checked for ZMS's Java clients: {error}"),
+            )
+            .means("its format or ACL may stop them")
+            .action("run `zmsctl doctor` again"),
         ],
     }
 }
 
-fn finding(subject: String, check: Check) -> Finding {
+fn finding(subject: Subject, check: Check) -> Finding {
     let action = format!("`{}`", remedy::of(&check));
     let finding = match (check.name, check.status) {
         ("console-access", _) => {

@@ -5,6 +5,7 @@ use zms_sdk::{
     admin::{Admin, AdminError},
 };
 
+use super::subject::Subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::ops::registry::java::{self, Difference};
 
@@ -12,7 +13,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Fin
     let mut findings = Vec::new();
     if let Err(error) = collect(admin, snapshot, &mut findings).await {
         findings.push(
-            Finding::warning("registry", format!("registrations cannot be read: {error}"))
+            Finding::warning(Subject::registry(), format!("registrations cannot be read: {error}"))
                 .means("not all settings were checked against Java clients")
                 .action("check that the registry responds and that this identity may read it"),
         );
@@ -25,7 +26,7 @@ async fn collect(
     snapshot: &RegistrySnapshot,
     findings: &mut Vec<Finding>,
 ) -> Result<(), AdminError> {
-    let mut add = |subject: String, differences: Vec<Difference>| {
+    let mut add = |subject: Subject, differences: Vec<Difference>| {
         let finding =
             |it: Difference| Finding::warning(&subject, it.found).means(it.effect).action(it.remedy);
         findings.extend(differences.into_iter().map(finding));
@@ -35,14 +36,14 @@ async fn collect(
             && java::affects_group(meta)
         {
             let on_kafka = java::is_on_kafka(admin, &meta.cluster).await;
-            add(format!("group {name}"), java::of_group(meta, on_kafka, &admin.members(&group).await?));
+            add(Subject::new("group", &name), java::of_group(meta, on_kafka, &admin.members(&group).await?));
         }
     }
     for name in &snapshot.scope.topics {
         if let (Ok(topic), Some(meta)) = (TopicName::new(name), snapshot.topic(name))
             && java::affects_topic(meta)
         {
-            add(format!("topic {name}"), java::of_topic(meta, &admin.producers(&topic).await?));
+            add(Subject::new("topic", &name), java::of_topic(meta, &admin.producers(&topic).await?));
         }
     }
     Ok(())

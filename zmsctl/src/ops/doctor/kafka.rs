@@ -6,16 +6,17 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_core::{migration::ConfigFence, zmsctl};
+use zms_core::zmsctl;
 use zms_sdk::{
     ClusterName, TopicName,
     admin::{Admin, ClusterMeta},
     producer::{self, FailureKind},
-    spi::{BrokerSettings, ClusterAdmin, EngineError, Engines, TopicInfo},
+    spi::{BrokerSettings, ClusterAdmin, EngineError, OpenError, TopicInfo},
 };
 
+use super::subject::Subject;
 use super::{
-    finding::{Finding, Severity, kind_and_name},
+    finding::Finding,
     limits, reads,
     snapshot::{RegistrySnapshot, uses},
     topic,
@@ -98,29 +99,15 @@ fn cluster_check(name: &str, meta: &ClusterMeta, snapshot: &RegistrySnapshot) ->
 impl ClusterCheck {
     /// Runs the check. Blocks.
     fn run(self, admin: &Admin, timeout: Duration) -> ClusterResult {
-        let subject = format!("cluster {}", self.name);
+        let subject = Subject::new("cluster", &self.name);
         let mut checked = ClusterResult { cluster: self.name.clone(), id: None, findings: Vec::new() };
         let Ok(name) = ClusterName::new(&self.name) else { return checked };
         // The registry check reports an unusable entry.
-        if Engines::default().resolve(&name, &self.meta).is_err() {
-            return checked;
-        }
-        let client = match Endpoint::of(admin, &name, &self.meta).and_then(|endpoint| endpoint.admin()) {
+        let Ok(endpoint) = Endpoint::of(admin, &name, &self.meta) else { return checked };
+        let client = match endpoint.open_admin() {
             Ok(client) => client,
             Err(failure) => {
-                let action = if failure.to_string().contains("cargo feature") {
-                    "install zmsctl with that feature (`--features`); services that use this cluster need it too"
-                } else if failure.to_string().contains("ZMS_SECRETS_") {
-                    "confirm that the entry is as intended, and only then extend that list"
-                } else {
-                    "provide the referenced variable or file in this shell, or correct the property"
-                };
-                checked.findings.push(
-                    Finding::warning(&subject, failure.to_string())
-                        .cause_for(&self.name)
-                        .means("the cluster could not be checked from here; services elsewhere may be able to use it")
-                        .action(action),
-                );
+                checked.findings.push(unopened(&subject, &failure));
                 return checked;
             }
         };
@@ -135,7 +122,7 @@ impl ClusterCheck {
                 checked.findings.extend(topics);
                 checked.id = Some(id);
             }
-            Err(error) => checked.findings.push(unreachable(&subject, &self, &error, timeout)),
+            Err(error) => checked.findings.push(unreachable(&subject, &self, &error)),
         }
         checked
     }
@@ -164,7 +151,7 @@ impl ClusterCheck {
         let found = short_producer_expiration(brokers)?;
         meta.producer_expiration().is_none_or(|stated| stated > found).then(|| {
             Finding::error(
-                format!("cluster {name}"),
+                Subject::new("cluster", &name),
                 format!("forgets idle producers after {found:?}, which is sooner than its clients expect"),
             )
             .means("a send can succeed although its message was not stored")
@@ -213,7 +200,7 @@ impl ClusterCheck {
             let limits = producer::limits(overrides, &self.meta.properties);
             if let (Some(description), Ok(limits)) = (&description, limits) {
                 found.extend(limits::topic(
-                    &format!("topic {name}"),
+                    &Subject::new("topic", &name),
                     &description.settings,
                     brokers,
                     &limits,
@@ -224,8 +211,7 @@ impl ClusterCheck {
                     found = found.into_iter().map(|it| it.action(format!("`{command}`"))).collect();
                 }
                 // Its size limit exceeds the others on purpose, to leave room for headers.
-                (Some(_), Some(_)) => found
-                    .retain(|it| it.severity != Severity::Note || !it.found.starts_with(ConfigFence::LIMIT)),
+                (Some(_), Some(_)) => found.retain(|finding| !finding.is_about_large_limit),
                 (None, _) => {}
             }
             findings.append(&mut found);
@@ -249,7 +235,24 @@ fn describe_topic(
     Ok(Some(TopicDescription { info, settings }))
 }
 
-fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout: Duration) -> Finding {
+fn unopened(subject: &Subject, failure: &OpenError) -> Finding {
+    let action = match failure {
+        OpenError::MissingFeature { .. } => {
+            "install zmsctl with that feature (`--features`); services that use this cluster need it too"
+        }
+        OpenError::NotAllowed { .. } => {
+            "correct the property, or confirm that the entry is as intended, and only then extend that list"
+        }
+        _ => "provide the referenced variable or file in this shell, or correct the property",
+    };
+    Finding::warning(subject, failure.to_string())
+        .naming_its_subject()
+        .cause_for(&subject.name)
+        .means("the cluster could not be checked from here; services elsewhere may be able to use it")
+        .action(action)
+}
+
+fn unreachable(subject: &Subject, check: &ClusterCheck, error: &EngineError) -> Finding {
     let bootstrap = &check.meta.bootstrap;
     let topics = plural(check.topics.len() as u64, "topic");
     if error.kind == FailureKind::Denied {
@@ -267,21 +270,15 @@ fn unreachable(subject: &str, check: &ClusterCheck, error: &EngineError, timeout
                  they refer to"
             ));
     }
-    // The Kafka engine's reason begins with the same statement.
-    let cause = error
-        .reason
-        .strip_prefix(&format!("{subject} did not respond"))
-        .and_then(|rest| rest.split_once(" s"));
-    let cause = cause.map_or_else(|| format!(": {error}"), |(_, cause)| cause.to_owned());
-    Finding::error(subject, format!("did not respond within {timeout:?} at {bootstrap}{cause}"))
+    Finding::error(subject, format!("cannot be reached at {bootstrap}: {error}"))
         .cause_for(&check.name)
         .means(format!("clients here cannot use it, and nothing on it was checked; it hosts {topics}"))
         .action("check that its brokers are up and reachable from here, and that security.protocol and the credentials are correct")
 }
 
-fn id_mismatch(subject: &str, expected: Option<&str>, found: &str) -> Option<Finding> {
+fn id_mismatch(subject: &Subject, expected: Option<&str>, found: &str) -> Option<Finding> {
     let expected = expected.filter(|expected| *expected != found)?;
-    let (_, name) = kind_and_name(subject);
+    let name = &subject.name;
     Some(
         Finding::error(
             subject,
@@ -295,8 +292,8 @@ fn id_mismatch(subject: &str, expected: Option<&str>, found: &str) -> Option<Fin
     )
 }
 
-fn missing_id(subject: &str, found: &str) -> Finding {
-    let (_, name) = kind_and_name(subject);
+fn missing_id(subject: &Subject, found: &str) -> Finding {
+    let name = &subject.name;
     Finding::note(subject, "has no Kafka cluster id in the registry")
         .means("clients cannot detect a different cluster at its address, for example after a host is reused")
         .action(format!(
@@ -306,20 +303,23 @@ fn missing_id(subject: &str, found: &str) -> Finding {
 }
 
 fn unreadable_broker_configs(cluster: &str, error: &EngineError) -> Finding {
-    Finding::note(format!("cluster {cluster}"), format!("cannot read its broker configs: {error}"))
+    Finding::note(Subject::new("cluster", &cluster), format!("cannot read its broker configs: {error}"))
         .means("the brokers' size limits and producer expiration were not checked")
         .action("grant this principal DescribeConfigs on the cluster, and run this again")
 }
 
 fn undescribed(topic: &TopicName, cluster: &str, error: &EngineError) -> Finding {
-    Finding::warning(format!("topic {topic}"), format!("cannot be described on cluster {cluster}: {error}"))
-        .means("its existence, leaders and size limits were not checked")
-        .action("grant this principal Describe on the topic, and run this again")
+    Finding::warning(
+        Subject::new("topic", &topic),
+        format!("cannot be described on cluster {cluster}: {error}"),
+    )
+    .means("its existence, leaders and size limits were not checked")
+    .action("grant this principal Describe on the topic, and run this again")
 }
 
 fn unfinished(cluster: &str, unchecked: usize, reason: &str) -> Finding {
     Finding::warning(
-        format!("cluster {cluster}"),
+        Subject::new("cluster", &cluster),
         format!("{unchecked} of its topics could not be checked: {reason}"),
     )
     .means("they may have unreported problems")
@@ -338,7 +338,7 @@ fn same_cluster(checked: &[ClusterResult]) -> Vec<Finding> {
     shared
         .map(|(id, names)| {
             let names = names.into_iter().collect::<Vec<_>>().join(" and ");
-            Finding::warning(format!("clusters {names}"), format!("are the same cluster, {id}"))
+            Finding::warning(Subject::new("clusters", &names), format!("are the same cluster, {id}"))
                 .means("a topic cannot be migrated between them, and clients open their connections twice")
                 .action("keep one of the names, and point topics and groups to it")
         })
@@ -359,6 +359,6 @@ mod tests {
         let all = [("a", Some("X")), ("b", Some("Y")), ("c", Some("X")), ("d", None), ("e", None)];
         let found = same_cluster(&all.map(|(cluster, id)| checked(cluster, id)));
         assert_eq!(found.len(), 1);
-        assert_eq!(found[0].subject, "clusters a and c");
+        assert_eq!(found[0].subject.to_string(), "clusters a and c");
     }
 }

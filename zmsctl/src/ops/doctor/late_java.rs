@@ -3,6 +3,7 @@
 use futures_util::{StreamExt, stream};
 use zms_sdk::{TopicName, admin::Format, migration::Check};
 
+use super::subject::Subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::ops::migration::remedy;
 use crate::{context::Context, error::CommandError, ops::CONCURRENCY};
@@ -20,7 +21,7 @@ pub(super) async fn check(
     let topics: Vec<_> = moved.filter_map(|(name, _)| TopicName::new(name).ok()).collect();
     let checks = stream::iter(topics).map(|topic| async move {
         let finding = |check: Check| {
-            Finding::warning(format!("topic {topic}"), &check.detail)
+            Finding::warning(Subject::new("topic", &topic), &check.detail)
                 .means("the sends of such a producer fail or reach no group, and such a consumer receives nothing")
                 .action(remedy::of(&check))
         };

@@ -6,6 +6,7 @@ use zms_core::zmsctl;
 use zms_sdk::{producer::Limits, spi::BrokerSettings};
 
 use super::finding::Finding;
+use super::subject::Subject;
 
 /// The log overhead of a batch. Kafka's default `message.max.bytes` exceeds `replica.fetch.max.bytes` by this much,
 /// which is not worth a finding.
@@ -13,7 +14,7 @@ const OVERHEAD: u64 = 12;
 
 /// Compares the brokers' limits with each other, and with `client`, the producers' `message.max.bytes`.
 pub(super) fn cluster(name: &str, brokers: &[BrokerSettings], client: u64) -> Vec<Finding> {
-    let subject = format!("cluster {name}");
+    let subject = Subject::new("cluster", &name);
     let mut findings = Vec::new();
     if let Some((low, high)) = range(brokers, "message.max.bytes").filter(|(low, high)| low < high) {
         findings.push(
@@ -61,7 +62,7 @@ pub(super) fn cluster(name: &str, brokers: &[BrokerSettings], client: u64) -> Ve
 
 /// Compares a topic's config with its brokers and with its producers' settings in the registry.
 pub(super) fn topic(
-    subject: &str,
+    subject: &Subject,
     settings: &BTreeMap<String, String>,
     brokers: &[BrokerSettings],
     limits: &Limits,
@@ -74,7 +75,7 @@ pub(super) fn topic(
                 subject,
                 format!("max.message.bytes is {largest}, above replica.fetch.max.bytes of broker {broker}, {limit}"),
             )
-            .means("followers fetch only one such message per request, and fall behind if there are many; before Kafka 0.10.1 they stop")
+            .about_large_limit().means("followers fetch only one such message per request, and fall behind if there are many; before Kafka 0.10.1 they stop")
             .action("raise replica.fetch.max.bytes of the brokers to the largest message of any topic")
         })
     });
@@ -132,9 +133,9 @@ mod tests {
         let brokers = [broker(1, &[]), broker(2, &[])];
         assert_eq!(cluster("a", &brokers, 1_000_000), []);
         let defaults = settings(&[("max.message.bytes", "1048588"), ("compression.type", "producer")]);
-        assert_eq!(topic("topic t", &defaults, &brokers, &limits(&[])), []);
+        assert_eq!(topic(&Subject::new("topic", &"t"), &defaults, &brokers, &limits(&[])), []);
         assert_eq!(cluster("a", &[], 1_000_000), []);
-        assert_eq!(topic("topic t", &BTreeMap::new(), &[], &limits(&[])), []);
+        assert_eq!(topic(&Subject::new("topic", &"t"), &BTreeMap::new(), &[], &limits(&[])), []);
     }
 
     #[test]
@@ -155,12 +156,12 @@ mod tests {
     #[test]
     fn notes_a_small_replica_fetch_size_and_recompression() {
         let large = settings(&[("max.message.bytes", "9000000")]);
-        let found = topic("topic t", &large, &[broker(3, &[])], &limits(&[]));
+        let found = topic(&Subject::new("topic", &"t"), &large, &[broker(3, &[])], &limits(&[]));
         assert_eq!((found.len(), found[0].severity), (1, Severity::Note));
         assert!(found[0].found.contains("replica.fetch.max.bytes of broker 3, 1048576"));
         let zstd = settings(&[("compression.type", "zstd")]);
-        let found = topic("topic t", &zstd, &[], &limits(&[("profile", "throughput")]));
+        let found = topic(&Subject::new("topic", &"t"), &zstd, &[], &limits(&[("profile", "throughput")]));
         assert!(found[0].found.contains("compression.type is zstd, the producers' is lz4"), "{found:?}");
-        assert_eq!(topic("topic t", &zstd, &[], &limits(&[("compression", "zstd")])), []);
+        assert_eq!(topic(&Subject::new("topic", &"t"), &zstd, &[], &limits(&[("compression", "zstd")])), []);
     }
 }

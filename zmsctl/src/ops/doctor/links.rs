@@ -7,6 +7,7 @@ use zms_sdk::{
     admin::{Admin, AdminError, GroupLinks, GroupMeta, Link},
 };
 
+use super::subject::Subject;
 use super::{finding::Finding, retries, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
@@ -77,7 +78,7 @@ async fn read_links<'a>(
         Ok(links) => Ok((links != GroupLinks::default()).then_some(LinkedGroup { name, entry, links })),
         Err(AdminError::Missing { .. }) => Ok(None),
         Err(error) => Err(Finding::warning(
-            format!("group {name}"),
+            Subject::new("group", &name),
             format!("its linked topics cannot be read: {error}"),
         )
         .means("its retry and dead-letter topics were not checked")
@@ -102,13 +103,13 @@ impl LinkCheck<'_> {
         for (role, link) in
             retries.chain(group.links.dead_letters.iter().map(|link| (Role::DeadLetters, link)))
         {
-            findings.extend(Box::pin(self.link(&Subject { group, role, link }, &sources)).await);
+            findings.extend(Box::pin(self.link(&CheckedLink { group, role, link }, &sources)).await);
         }
         findings
     }
 
-    async fn link(&self, subject: &Subject<'_>, sources: &[Description]) -> Vec<Finding> {
-        let Subject { role, link, .. } = *subject;
+    async fn link(&self, subject: &CheckedLink<'_>, sources: &[Description]) -> Vec<Finding> {
+        let CheckedLink { role, link, .. } = *subject;
         let topic = &link.topic;
         let Some(entry) = self.snapshot.topic(topic.as_str()) else {
             let state = if self.snapshot.topics.has_node(topic.as_str()) {
@@ -154,8 +155,8 @@ impl LinkCheck<'_> {
 
     /// Finds the faults in the entries of the group and its reader, which a forced edit or another tool can
     /// cause.
-    fn entry_fault(&self, subject: &Subject<'_>) -> Option<Finding> {
-        let Subject { group, role, link } = *subject;
+    fn entry_fault(&self, subject: &CheckedLink<'_>) -> Option<Finding> {
+        let CheckedLink { group, role, link } = *subject;
         let topic = &link.topic;
         let is_stored = link.is_in_entry;
         let unlink = format!("`{}`", role.unlink_command(&group.name));
@@ -191,15 +192,15 @@ impl LinkCheck<'_> {
 
 /// One link of a group, and the findings about it.
 #[derive(Clone, Copy)]
-struct Subject<'a> {
+struct CheckedLink<'a> {
     group: &'a LinkedGroup<'a>,
     role: Role,
     link: &'a Link,
 }
 
-impl Subject<'_> {
-    fn name(&self) -> String {
-        format!("group {}", self.group.name)
+impl CheckedLink<'_> {
+    fn name(&self) -> Subject {
+        Subject::new("group", &self.group.name)
     }
 
     fn command(&self) -> String {

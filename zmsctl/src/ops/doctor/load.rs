@@ -2,6 +2,7 @@
 
 use zms_core::{placement::NEARLY_FULL, zmsctl};
 
+use super::subject::Subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
@@ -14,13 +15,13 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot) -> Vec
     {
         Ok(rows) => rows.iter().filter_map(finding).collect(),
         Err(error) => {
-            vec![unknown("registry".to_owned(), format!("the load of the pools is unknown: {error}"))]
+            vec![unknown(Subject::registry(), format!("the load of the pools is unknown: {error}"))]
         }
     }
 }
 
 fn finding(row: &LoadRow) -> Option<Finding> {
-    let subject = format!("cluster {}", row.cluster);
+    let subject = Subject::new("cluster", &row.cluster);
     let Some(load) = row.load else {
         return Some(unknown(subject, row.problem.clone().unwrap_or_default()).without_reading(&row.cluster));
     };
@@ -47,7 +48,7 @@ fn finding(row: &LoadRow) -> Option<Finding> {
     })
 }
 
-fn unknown(subject: String, found: String) -> Finding {
+fn unknown(subject: Subject, found: String) -> Finding {
     Finding::warning(subject, found)
         .means("no topic is placed on a cluster whose load is unknown")
         .action("fix the cause and run this again")

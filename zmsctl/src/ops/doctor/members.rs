@@ -20,6 +20,7 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
+use super::subject::Subject;
 use super::{
     UNLESS_RESTORED, assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list,
     uncommitted,
@@ -77,7 +78,7 @@ impl Comparison<'_> {
     /// Repeats the comparison until the timeout, because a consumer registers before it joins.
     async fn group(&self, name: &str, meta: &GroupMeta) -> Option<Finding> {
         let group = GroupName::new(name).ok()?;
-        let subject = format!("group {name}");
+        let subject = Subject::new("group", &name);
         let started = Instant::now();
         loop {
             match self.absent(&group, meta).await.transpose()? {
@@ -112,7 +113,7 @@ impl Comparison<'_> {
         };
         let found = format!("has no owner for {partitions} of topic {}", meta.topic);
         Some(
-            Finding::warning(format!("group {name}"), found)
+            Finding::warning(Subject::new("group", &name), found)
                 .means("their messages wait; a Java consumer finds new partitions after metadata.max.age.ms")
                 .action("wait for up to 5 minutes, or restart the group's consumers"),
         )
@@ -157,7 +158,7 @@ impl Comparison<'_> {
         let error = read.await.err().filter(is_of_brokers)?;
         let found = format!("its offsets of topic {} cannot be read: {error}", meta.topic);
         Some(
-            Finding::warning(format!("group {name}"), found)
+            Finding::warning(Subject::new("group", &name), found)
                 .without_reading(meta.cluster.as_str())
                 .means("its lag is unknown, and the topic cannot migrate unless the migration is forced")
                 .action("check the group's brokers, and that this principal may describe the group"),
@@ -202,7 +203,7 @@ impl Comparison<'_> {
             Ok(Ok(brokers)) if brokers.is_empty() => None,
             Ok(Ok(brokers)) => Some(
                 Finding::warning(
-                    format!("group {name}"),
+                    Subject::new("group", &name),
                     format!("does not exist on {}", brokers.join(", ")),
                 )
                 .means(
@@ -211,7 +212,7 @@ impl Comparison<'_> {
                 .action(remedy),
             ),
             Ok(Err(rejection)) => Some(
-                Finding::error(format!("group {name}"), rejection)
+                Finding::error(Subject::new("group", &name), rejection)
                     .means("its consumers cannot start")
                     .action("register the group under another name"),
             ),
@@ -291,7 +292,7 @@ impl Comparison<'_> {
 }
 
 fn unreadable(group: &str, meta: &GroupMeta, failure: &CommandError) -> Finding {
-    Finding::warning(format!("group {group}"), format!("its members cannot be read: {failure}"))
+    Finding::warning(Subject::new("group", &group), format!("its members cannot be read: {failure}"))
         .without_reading(meta.cluster.as_str())
         .means("its registered consumers may not be receiving messages")
         .action("check that the cluster responds and that this identity may describe the group")

@@ -7,6 +7,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator},
 };
 
+use super::subject::Subject;
 use super::{Request, finding::Finding, plain_groups, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
@@ -55,7 +56,7 @@ pub(super) async fn check(
             }
             Err(error) => findings.push(
                 Finding::warning(
-                    format!("cluster {cluster}"),
+                    Subject::new("cluster", &cluster),
                     format!("was not compared with the registry: {error}"),
                 )
                 .means(INCOMPLETE)
@@ -80,7 +81,7 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
     {
         findings.extend(groups.iter().map(|group| {
             Finding::warning(
-                format!("group {group}"),
+                Subject::new("group", &group),
                 format!("still consumes {topic} on cluster {cluster}, which the topic has left"),
             )
             .means("its consumers there receive no new records and report no error")
@@ -92,7 +93,7 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
     }
     findings.extend(inventory.unknown.iter().map(|check| {
         let finding = if check.is_unread() { Finding::warning } else { Finding::note };
-        finding(format!("cluster {cluster}"), &check.detail)
+        finding(Subject::new("cluster", &cluster), &check.detail)
             .means(INCOMPLETE)
             .action(remedy::with_override(check).unwrap_or_default())
     }));
@@ -101,7 +102,7 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
     }
     let found = format!("exists on cluster {cluster} and is not in the registry");
     findings.extend(inventory.unregistered_topics.iter().map(|topic| {
-        Finding::note(format!("topic {topic}"), &found)
+        Finding::note(Subject::new("topic", &topic), &found)
             .means("`zmsctl cluster drain` does not migrate it")
             .action(format!(
                 "`{}` registers such topics and their groups, except those that a migration has closed",
@@ -109,7 +110,7 @@ fn differences(cluster: &ClusterName, inventory: &Inventory, args: &Request) -> 
             ))
     }));
     findings.extend(inventory.unregistered_groups.iter().map(|group| {
-        Finding::note(format!("group {group}"), &found)
+        Finding::note(Subject::new("group", &group), &found)
             .means(
                 "unless it belongs to a standalone reader, its consumers need a restart after each migration",
             )
@@ -139,12 +140,12 @@ async fn preflight(
     }
     let findings = results.iter().flat_map(|(topic, preflight)| {
         let checks = Checklist::new(topic, preflight).0.into_iter();
-        checks.filter_map(move |check| finding(format!("topic {topic}"), &check, target))
+        checks.filter_map(move |check| finding(Subject::new("topic", &topic), &check, target))
     });
     Ok(findings.collect())
 }
 
-fn finding(subject: String, check: &Check, target: &ClusterName) -> Option<Finding> {
+fn finding(subject: Subject, check: &Check, target: &ClusterName) -> Option<Finding> {
     let found = format!("{}: {}", check.name, check.detail);
     let (finding, verdict) = match check.status {
         CheckStatus::Pass => return None,

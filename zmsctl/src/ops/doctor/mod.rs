@@ -25,6 +25,7 @@ mod settings;
 mod snapshot;
 mod spelling;
 mod standby;
+pub(crate) mod subject;
 mod topic;
 mod uncommitted;
 mod unfinished;

@@ -10,12 +10,13 @@ use zms_sdk::{
     },
 };
 
+use super::subject::Subject;
 use super::{Request, finding::Finding};
 use crate::ops::CONCURRENCY;
 
 /// Also returns the states that the findings are based on.
 pub(super) async fn check(migrator: &Migrator, args: &Request) -> (Vec<Finding>, Vec<HandOver>) {
-    let unknown = |subject: String, error| {
+    let unknown = |subject: Subject, error| {
         Finding::warning(subject, format!("its plain groups cannot be read: {error}"))
             .means("a group that a migration has left behind may go unreported")
             .action(
@@ -26,7 +27,7 @@ pub(super) async fn check(migrator: &Migrator, args: &Request) -> (Vec<Finding>,
         Some(topic) => vec![topic.clone()],
         None => match migrator.topics_with_plain_groups().await {
             Ok(topics) => topics,
-            Err(error) => return (vec![unknown("registry".to_owned(), error)], Vec::new()),
+            Err(error) => return (vec![unknown(Subject::registry(), error)], Vec::new()),
         },
     };
     let results: Vec<_> =
@@ -36,7 +37,7 @@ pub(super) async fn check(migrator: &Migrator, args: &Request) -> (Vec<Finding>,
     for (topic, result) in topics.iter().zip(results) {
         match result {
             Ok(found) => states.extend(found),
-            Err(error) => findings.push(unknown(format!("topic {topic}"), error)),
+            Err(error) => findings.push(unknown(Subject::new("topic", &topic), error)),
         }
     }
     let owed: Vec<_> = stream::iter(&topics)
@@ -47,7 +48,7 @@ pub(super) async fn check(migrator: &Migrator, args: &Request) -> (Vec<Finding>,
     for (topic, result) in topics.iter().zip(owed) {
         match result {
             Ok(groups) => findings.extend(groups.iter().map(|group| without_new_offsets(topic, group))),
-            Err(error) => findings.push(unknown(format!("topic {topic}"), error)),
+            Err(error) => findings.push(unknown(Subject::new("topic", &topic), error)),
         }
     }
     let is_in_scope = |status: &&HandOver| {
@@ -62,7 +63,7 @@ pub(super) async fn check(migrator: &Migrator, args: &Request) -> (Vec<Finding>,
 
 fn without_new_offsets(topic: &TopicName, group: &str) -> Finding {
     Finding::error(
-        format!("group {group}"),
+        Subject::new("group", &group),
         format!("may lack offsets on the new partitions of topic {topic}"),
     )
     .means("a growth was interrupted, and the group may skip the first records of those partitions")
@@ -71,7 +72,7 @@ fn without_new_offsets(topic: &TopicName, group: &str) -> Finding {
 
 fn finding(status: &HandOver) -> Option<Finding> {
     let HandOver { topic, group, state, detail, .. } = status;
-    let subject = format!("group {group}");
+    let subject = Subject::new("group", &group);
     let found = format!("{state} for topic {topic}: {detail}");
     let finding = match state {
         State::Moved => return None,

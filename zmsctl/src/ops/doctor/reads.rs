@@ -8,6 +8,7 @@ use zms_sdk::{
 };
 
 use super::finding::Finding;
+use super::subject::Subject;
 use crate::text::plural;
 
 /// The number of topics between two looks at the deadline. An engine may spend one timeout on each.
@@ -21,7 +22,7 @@ pub(super) fn check(
     timeout: Duration,
     deadline: Instant,
 ) -> Option<Finding> {
-    let subject = format!("cluster {cluster}");
+    let subject = Subject::new("cluster", &cluster);
     let action =
         "correct the cause on the brokers, or update zmsctl and the services if the brokers are newer";
     let unreadable = |what: &str, error: &EngineError| {

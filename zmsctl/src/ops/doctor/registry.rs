@@ -13,17 +13,15 @@ use zms_sdk::{
     spi::Engines,
 };
 
-use super::{
-    finding::{Finding, kind_and_name},
-    snapshot::RegistrySnapshot,
-};
+use super::subject::Subject;
+use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::ops::registry::snapshot::Entries;
 
 pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();
     if snapshot.is_empty() {
         findings.push(
-            Finding::warning("registry", "holds no cluster, no topic and no group")
+            Finding::warning(Subject::registry(), "holds no cluster, no topic and no group")
                 .means("nothing has been registered yet, this is the wrong registry, or it has lost its data")
                 .action(
                     "check the chroot of --zk; add the first cluster with `zmsctl cluster add`; after a loss, apply an \
@@ -60,7 +58,7 @@ fn node<M>(
     entries: &Entries<M>,
     name_error: impl Fn(&str) -> Option<NameError>,
 ) -> Option<Finding> {
-    let subject = format!("{kind} {name}");
+    let subject = Subject::new(kind, &name);
     if let Some(error) = name_error(name) {
         return Some(
             Finding::warning(subject, error.to_string())
@@ -82,7 +80,7 @@ fn node<M>(
     }
 }
 
-fn unreadable(subject: &str, kind: &str, name: &str, error: &MetaError) -> Finding {
+fn unreadable(subject: &Subject, kind: &str, name: &str, error: &MetaError) -> Finding {
     let fix = match error {
         MetaError::Invalid { field, .. } | MetaError::Missing { field, .. } if field != "schema" => {
             format!("assign the field with `{}`", zmsctl!("{} set {} --…", kind, name))
@@ -95,8 +93,8 @@ fn unreadable(subject: &str, kind: &str, name: &str, error: &MetaError) -> Findi
 }
 
 fn cluster(name: &str, meta: &ClusterMeta) -> Vec<Finding> {
-    let subject = format!("cluster {name}");
-    let mut findings = dropped(&subject, "cluster", Settings::Cluster, &meta.properties);
+    let subject = Subject::new("cluster", &name);
+    let mut findings = dropped(&subject, Settings::Cluster, &meta.properties);
     let name = ClusterName::new(name);
     if let Some(Err(fault)) = name.ok().map(|name| Engines::default().resolve(&name, meta)) {
         findings.push(
@@ -128,7 +126,7 @@ fn cluster(name: &str, meta: &ClusterMeta) -> Vec<Finding> {
 }
 
 /// Reports a `message.max.bytes` that does not fit the default send buffer.
-fn large_messages(subject: &str, meta: &ClusterMeta) -> Option<Finding> {
+fn large_messages(subject: &Subject, meta: &ClusterMeta) -> Option<Finding> {
     /// A topic's quota in the default send buffer.
     const DEFAULT_QUOTA: u64 = 16 << 20;
     let largest: u64 = meta.properties.get("message.max.bytes")?.trim().parse().ok()?;
@@ -140,11 +138,11 @@ fn large_messages(subject: &str, meta: &ClusterMeta) -> Option<Finding> {
 }
 
 fn topic(name: &str, meta: &TopicMeta, snapshot: &RegistrySnapshot) -> Vec<Finding> {
-    let subject = format!("topic {name}");
-    let mut findings = dropped(&subject, "topic", Settings::Producer, &meta.producer);
+    let subject = Subject::new("topic", &name);
+    let mut findings = dropped(&subject, Settings::Producer, &meta.producer);
     findings.extend(missing_cluster(&subject, "is", &meta.cluster, snapshot));
     findings.extend(invalid_producer_settings(name, meta, snapshot));
-    findings.extend(missing_gate(&subject, "topic", meta.gate.as_ref(), snapshot));
+    findings.extend(missing_gate(&subject, meta.gate.as_ref(), snapshot));
     findings
 }
 
@@ -159,7 +157,7 @@ fn split_group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Opt
         |cluster| format!("`{}`", zmsctl!("topic migrate").each("{}", &topics).each("--to {}", [cluster]));
     Some(
         Finding::warning(
-            format!("group {name}"),
+            Subject::new("group", &name),
             format!("reads its topics on different clusters: {}", places.join(", ")),
         )
         .means("it receives all messages, but depends on each of these clusters")
@@ -168,8 +166,8 @@ fn split_group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Opt
 }
 
 fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Finding> {
-    let subject = format!("group {name}");
-    let mut findings = dropped(&subject, "group", Settings::Consumer, &meta.consumer);
+    let subject = Subject::new("group", &name);
+    let mut findings = dropped(&subject, Settings::Consumer, &meta.consumer);
     let none = BTreeMap::new();
     let mut clusters = std::iter::once(&meta.cluster).chain(meta.gate.as_ref().map(|gate| &gate.cluster));
     let refused = clusters.find_map(|cluster| {
@@ -189,7 +187,7 @@ fn group(name: &str, meta: &GroupMeta, snapshot: &RegistrySnapshot) -> Vec<Findi
         );
     }
     findings.extend(missing_cluster(&subject, "reads", &meta.cluster, snapshot));
-    findings.extend(missing_gate(&subject, "group", meta.gate.as_ref(), snapshot));
+    findings.extend(missing_gate(&subject, meta.gate.as_ref(), snapshot));
     let bound = &meta.topic;
     match (snapshot.topic(bound.as_str()), snapshot.topics.has_node(bound.as_str())) {
         (None, false) => findings.push(
@@ -245,7 +243,7 @@ fn invalid_producer_settings(name: &str, meta: &TopicMeta, snapshot: &RegistrySn
     })?;
     Some(
         Finding::error(
-            format!("topic {name}"),
+            Subject::new("topic", &name),
             format!("no producer can be opened for it on cluster {cluster}: {error}"),
         )
         .means("services that start now run without the topic's refused settings, if that is enough; running ones keep the settings that they have")
@@ -257,7 +255,7 @@ fn invalid_producer_settings(name: &str, meta: &TopicMeta, snapshot: &RegistrySn
 }
 
 fn missing_cluster(
-    subject: &str,
+    subject: &Subject,
     verb: &str,
     cluster: &ClusterName,
     snapshot: &RegistrySnapshot,
@@ -273,8 +271,7 @@ fn missing_cluster(
 }
 
 fn missing_gate(
-    subject: &str,
-    kind: &str,
+    subject: &Subject,
     gate: Option<&GrayRelease>,
     snapshot: &RegistrySnapshot,
 ) -> Option<Finding> {
@@ -282,7 +279,7 @@ fn missing_gate(
     if snapshot.clusters.has_node(cluster.as_str()) {
         return None;
     }
-    let (_, name) = kind_and_name(subject);
+    let Subject { kind, name } = subject;
     Some(
         Finding::error(
             subject,
@@ -297,13 +294,13 @@ fn missing_gate(
     )
 }
 
-fn dropped(subject: &str, kind: &str, scope: Settings, settings: &BTreeMap<String, String>) -> Vec<Finding> {
+fn dropped(subject: &Subject, scope: Settings, settings: &BTreeMap<String, String>) -> Vec<Finding> {
     let flag = match scope {
         Settings::Cluster => "--unset-property",
         Settings::Producer => "--unset-producer",
         Settings::Consumer => "--unset-consumer",
     };
-    let (_, name) = kind_and_name(subject);
+    let Subject { kind, name } = subject;
     let (_, dropped) = property::screen(scope, settings);
     let finding = |dropped: property::Dropped| {
         Finding::warning(subject, format!("the setting {} is not used: {}", dropped.name, dropped.reason))

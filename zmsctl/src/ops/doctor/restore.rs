@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::{StreamExt, stream};
 use zms_core::migration::restore::{Doubt, locate};
 
+use super::subject::Subject;
 use super::{
     Request,
     finding::{Finding, Severity},
@@ -24,7 +25,7 @@ use crate::{
 pub(super) struct Restore {
     findings: Vec<Finding>,
     /// The topics whose entries are out of date, and their groups, as the subjects of findings.
-    outdated: BTreeSet<String>,
+    outdated: BTreeSet<Subject>,
     /// A warning for each topic whose evidence could not be read.
     unchecked: Vec<Finding>,
 }
@@ -40,7 +41,7 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
             .filter(|topic| is_all || snapshot.scope.topics.contains(topic.as_str()));
         let surveys = stream::iter(topics).map(async |topic| {
             let survey = Box::pin(surveyor.survey_if_doubtful(&topic)).await;
-            survey.map_err(|problem| unchecked(format!("topic {topic}"), &problem))
+            survey.map_err(|problem| unchecked(Subject::new("topic", &topic), &problem))
         });
         let mut surveys = surveys.buffered(CONCURRENCY);
         let mut restore = Restore::default();
@@ -53,12 +54,12 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
         Ok::<_, Problem>(restore)
     };
     read.await.unwrap_or_else(|problem| Restore {
-        findings: vec![unchecked("registry".to_owned(), &problem)],
+        findings: vec![unchecked(Subject::registry(), &problem)],
         ..Restore::default()
     })
 }
 
-fn unchecked(subject: String, problem: &Problem) -> Finding {
+fn unchecked(subject: Subject, problem: &Problem) -> Finding {
     Finding::warning(subject, format!("was not checked for signs of a restore: {problem}"))
         .means("clients may be using other routes than the registry's")
         .action("fix the cause and run this again")
@@ -66,7 +67,7 @@ fn unchecked(subject: String, problem: &Problem) -> Finding {
 
 impl Restore {
     fn add(&mut self, survey: &Survey) {
-        let subject = format!("topic {}", survey.topic);
+        let subject = Subject::new("topic", &survey.topic);
         let Some(sign) = survey.sign_of_restore() else { return };
         let action = match locate(&survey.evidence) {
             Err(Doubt::UnknownCluster(cluster)) => {
@@ -83,7 +84,7 @@ impl Restore {
                 .action(format!("{action}; until then, neither create nor reopen the topic, and restart no client")),
         );
         self.outdated.insert(subject);
-        self.outdated.extend(survey.evidence.groups.keys().map(|group| format!("group {group}")));
+        self.outdated.extend(survey.evidence.groups.keys().map(|group| Subject::new("group", &group)));
     }
 
     /// Adds these findings, and removes those that take an outdated entry for true. Their remedies would split
@@ -91,8 +92,9 @@ impl Restore {
     pub(super) fn apply_to(mut self, findings: &mut Vec<Finding>) {
         findings.retain(|finding| !self.outdated.contains(&finding.subject));
         // The usual cause is a node that cannot be parsed, which another check has reported as an error.
-        let has_error =
-            |subject: &str| findings.iter().any(|it| it.subject == subject && it.severity == Severity::Error);
+        let has_error = |subject: &Subject| {
+            findings.iter().any(|it| it.subject == *subject && it.severity == Severity::Error)
+        };
         self.unchecked.retain(|warning| !has_error(&warning.subject));
         findings.extend(self.findings.into_iter().chain(self.unchecked));
     }

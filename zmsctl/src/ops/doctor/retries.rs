@@ -8,6 +8,7 @@ use zms_sdk::{
     admin::{Admin, AdminError},
 };
 
+use super::subject::Subject;
 use super::{finding::Finding, links::LinkedGroup, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
@@ -56,7 +57,7 @@ async fn waiting(
     retries: &Retries,
 ) -> Result<Option<Finding>, AdminError> {
     let name = &group.name;
-    let subject = format!("group {name}");
+    let subject = Subject::new("group", &name);
     let count = amount(Role::Retries, &retries.waiting);
     let members = admin.members(name).await?;
     let readers = match GroupName::new(topic.as_str()) {
@@ -108,7 +109,10 @@ async fn waiting(
 }
 
 fn unknown(group: &LinkedGroup<'_>, reason: &str) -> Finding {
-    Finding::warning(format!("group {}", group.name), format!("its waiting retries cannot be read: {reason}"))
-        .means("some may be overdue")
-        .action("fix the cause and run this again")
+    Finding::warning(
+        Subject::new("group", &group.name),
+        format!("its waiting retries cannot be read: {reason}"),
+    )
+    .means("some may be overdue")
+    .action("fix the cause and run this again")
 }

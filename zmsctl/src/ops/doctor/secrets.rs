@@ -3,6 +3,7 @@
 use zms_core::metadata::path;
 use zms_sdk::spi::{Registry, RegistryError, Right};
 
+use super::subject::Subject;
 use super::{
     finding::Finding,
     snapshot::{RegistrySnapshot, Scope},
@@ -32,7 +33,7 @@ pub(super) async fn check(registry: &dyn Registry, snapshot: &RegistrySnapshot) 
             Err(error) => format!("refers to a local secret, and its ACL cannot be read: {error}"),
         };
         findings.push(
-            Finding::warning(format!("{kind} {name}"), found)
+            Finding::warning(Subject::new(kind, &name), found)
                 .means("a changed entry can send that secret to any server that a client's lists allow")
                 .action(SECURE),
         );
@@ -63,7 +64,7 @@ async fn check_directories(registry: &dyn Registry, snapshot: &RegistrySnapshot)
         Err(error) => format!("its ACLs cannot be read: {error}"),
     };
     let meaning = "a stranger may be able to add entries, although the existing ones are protected";
-    Some(Finding::warning("registry", found).means(meaning).action(SECURE))
+    Some(Finding::warning(Subject::registry(), found).means(meaning).action(SECURE))
 }
 
 /// Returns whether a client without credentials may write the entry, or delete it and create another.

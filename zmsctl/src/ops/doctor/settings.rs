@@ -3,6 +3,7 @@
 use zms_core::zmsctl;
 use zms_sdk::admin::{Admin, BackupState, Format, UnsyncedEntry};
 
+use super::subject::Subject;
 use super::{
     finding::Finding,
     snapshot::{RegistrySnapshot, or_finding},
@@ -33,7 +34,7 @@ fn finding(entry: &UnsyncedEntry, snapshot: &RegistrySnapshot, may_have_console:
     let protocol = snapshot.cluster(name).and_then(|cluster| cluster.properties.get("security.protocol"));
     let is_plaintext = protocol.is_some_and(|protocol| protocol.eq_ignore_ascii_case("plaintext"));
     let affects_security = !is_plaintext && keys.iter().any(|key| key == "properties.security.protocol");
-    let (subject, keys) = (format!("{kind} {name}"), keys.join(", "));
+    let (subject, keys) = (Subject::new(kind, &name), keys.join(", "));
     let at_risk = if may_have_console || affects_security { Finding::warning } else { Finding::note };
     let finding = match state {
         BackupState::Downgraded => {

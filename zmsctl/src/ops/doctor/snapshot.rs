@@ -12,6 +12,7 @@ use zms_sdk::{
     spi::RegistryError,
 };
 
+use super::subject::Subject;
 use super::{Request, finding::Finding};
 use crate::{
     error::CommandError,
@@ -179,13 +180,13 @@ pub(super) fn or_finding<T>(
 }
 
 fn unreadable_record(error: &MetaError) -> Finding {
-    Finding::error("registry", error.to_string())
+    Finding::error(Subject::registry(), error.to_string())
         .means("clients hold the topic's sends until the record can be read")
         .action("find out which tool wrote the node, and fix it manually")
 }
 
 fn refused(path: &str, error: &AdminError) -> Finding {
-    Finding::error("registry", format!("{path} cannot be read: {error}"))
+    Finding::error(Subject::registry(), format!("{path} cannot be read: {error}"))
         .means("its contents were not checked, and clients with this identity cannot read it either")
         .action("authenticate with --zk-auth, or grant read permission in the node's ACL")
 }

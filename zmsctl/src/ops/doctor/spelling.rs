@@ -2,6 +2,7 @@
 
 use zms_core::metadata::{ClusterMeta, GroupMeta, MetaWarning, TopicMeta};
 
+use super::subject::Subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 
 pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
@@ -22,7 +23,7 @@ pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
 }
 
 fn finding(kind: &str, name: &str, warning: &MetaWarning) -> Finding {
-    let finding = Finding::warning(format!("{kind} {name}"), warning.to_string());
+    let finding = Finding::warning(Subject::new(kind, &name), warning.to_string());
     match warning {
         MetaWarning::ByteOrderMark => finding
             .means(

@@ -1,16 +1,13 @@
 //! Finds topics that have a standby but are not protected.
 
-use zms_core::{
-    metadata::path,
-    migration::failover::{Obstacle, standby_of},
-    zmsctl,
-};
+use zms_core::{metadata::path, migration::failover::standby_of, zmsctl};
 use zms_sdk::{
     ClusterName, TopicName,
     admin::AdminError,
     migration::{Check, CheckStatus, FailoverState},
 };
 
+use super::subject::Subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::ops::migration::remedy;
 use crate::{context::Context, error::CommandError, ops::migration::failover, text::plural};
@@ -37,7 +34,7 @@ pub(super) async fn check(
         if snapshot.is_migrating(name) {
             continue;
         }
-        let subject = format!("topic {name}");
+        let subject = Subject::new("topic", &name);
         let is_on_standby = *configured == entry.cluster;
         // An unreadable record is already a finding.
         let record = if is_on_standby { admin.migration(&topic).await.ok().flatten() } else { None };
@@ -88,11 +85,10 @@ pub(super) async fn check(
         unblocked.extend(failover::refusal(topic, standby, &checks).is_none().then(|| topic.clone()));
     }
     // The lack of a controller is reported once for all topics.
-    let no_leader = Some(Obstacle::NoLeader.to_string());
-    for status in failover::statuses(context, &unblocked).await?.iter().filter(|it| it.reason != no_leader) {
+    for status in failover::statuses(context, &unblocked).await?.iter().filter(|it| !it.lacks_controller) {
         if let (FailoverState::Protected, Some(reason)) = (status.state, &status.reason) {
             findings.push(
-                Finding::note(format!("topic {}", status.name), reason)
+                Finding::note(Subject::new("topic", &status.name), reason)
                     .means("the topic fails over, but it is unknown whether these clients can follow")
                     .action(
                         "upgrade old clients, or check their network path and credentials for the standby",
@@ -100,7 +96,7 @@ pub(super) async fn check(
             );
         }
         findings.extend(failover::lack_of_protection(status).map(|lack| {
-            Finding::warning(format!("topic {}", status.name), lack)
+            Finding::warning(Subject::new("topic", &status.name), lack)
                 .means("the topic may not fail over when its cluster goes down")
                 .action(format!("resolve that, then check: {}", zmsctl!("topic show {}", status.name)))
         }));
@@ -110,7 +106,7 @@ pub(super) async fn check(
     if controllers.unwrap_or_default().is_empty() {
         findings.push(
             Finding::warning(
-                "registry",
+                Subject::registry(),
                 format!("no controller runs for {} with a standby", plural(count, "topic")),
             )
             .means("no topic fails over")
@@ -122,7 +118,7 @@ pub(super) async fn check(
 
 /// Leaves out the warnings that any migration of the topic would have.
 fn finding(topic: &TopicName, standby: &ClusterName, check: &Check) -> Option<Finding> {
-    let (subject, found) = (format!("topic {topic}"), format!("standby {standby}: {}", check.detail));
+    let (subject, found) = (Subject::new("topic", &topic), format!("standby {standby}: {}", check.detail));
     let finding = match check.status {
         CheckStatus::Block => {
             Finding::error(subject, found).means("a failover would not start, or clients would fail after it")

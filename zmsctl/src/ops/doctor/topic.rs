@@ -6,6 +6,7 @@ use zms_sdk::{
     admin::{BrokerKind, ClusterMeta},
 };
 
+use super::subject::Subject;
 use super::{UNLESS_RESTORED, finding::Finding, kafka::TopicDescription, limits::number};
 use crate::text::plural;
 
@@ -21,7 +22,7 @@ pub(super) fn check(
     meta: &ClusterMeta,
     description: Option<&TopicDescription>,
 ) -> Vec<Finding> {
-    let subject = format!("topic {name}");
+    let subject = Subject::new("topic", &name);
     let Some(TopicDescription { info, settings }) = description else {
         return vec![
             Finding::error(subject, format!("does not exist on cluster {cluster}, which its entry names"))
@@ -68,20 +69,20 @@ pub(super) fn check(
 }
 
 /// Without `DescribeConfigs`, the brokers return an empty config rather than an error.
-fn unreadable_config(subject: &str, cluster: &str) -> Finding {
+fn unreadable_config(subject: &Subject, cluster: &str) -> Finding {
     Finding::warning(subject, format!("cannot read its config on cluster {cluster}"))
         .means("its write fence and size limits were not checked")
         .action("grant this principal DescribeConfigs on the topic, and run this again")
 }
 
-fn single_replica(subject: &str, action: &str) -> Finding {
+fn single_replica(subject: &Subject, action: &str) -> Finding {
     Finding::note(subject, "has a single replica")
         .means("it is unavailable while its broker is down, and a disk failure loses its messages")
         .action(action)
 }
 
 /// `replicas` counts those that are up, and `in_sync` those that a master waits for.
-fn rocketmq_replicas(subject: &str, replicas: u64, in_sync: u64) -> Option<Finding> {
+fn rocketmq_replicas(subject: &Subject, replicas: u64, in_sync: u64) -> Option<Finding> {
     const SYNC: &str = "set brokerRole=SYNC_MASTER on its masters, and on version 5 also inSyncReplicas=2";
     if in_sync > replicas {
         return Some(
@@ -103,7 +104,7 @@ fn rocketmq_replicas(subject: &str, replicas: u64, in_sync: u64) -> Option<Findi
     })
 }
 
-fn kafka_replicas(subject: &str, replicas: u64, in_sync: u64) -> Option<Finding> {
+fn kafka_replicas(subject: &Subject, replicas: u64, in_sync: u64) -> Option<Finding> {
     let factor = plural(replicas, "replica");
     if in_sync > replicas {
         return Some(
@@ -135,7 +136,7 @@ fn kafka_replicas(subject: &str, replicas: u64, in_sync: u64) -> Option<Finding>
     None
 }
 
-fn sizes(subject: &str, cluster: &str, client: u64, topic: Option<u64>) -> Option<Finding> {
+fn sizes(subject: &Subject, cluster: &str, client: u64, topic: Option<u64>) -> Option<Finding> {
     match topic? {
         topic if topic < client => Some(
             Finding::warning(
@@ -153,6 +154,7 @@ fn sizes(subject: &str, cluster: &str, client: u64, topic: Option<u64>) -> Optio
                 subject,
                 format!("max.message.bytes is {topic}, above the clients' message.max.bytes of {client}"),
             )
+            .about_large_limit()
             .means("the client rejects messages that the topic would accept")
             .action(format!(
                 "`{}`, if such messages are wanted",

@@ -6,6 +6,7 @@ use zms_sdk::{
     spi::{CommittedOffset, LogRange},
 };
 
+use super::subject::Subject;
 use super::{finding::Finding, topic::partition_list};
 use crate::text::plural;
 
@@ -38,7 +39,7 @@ pub(super) fn check(
         plural(records, "record")
     );
     Some(
-        Finding::note(format!("group {group}"), found)
+        Finding::note(Subject::new("group", &group), found)
             .means("a consumer of this SDK would handle them all, even with consumeFrom=latest")
             .action(format!("to skip them, stop the group and run `{}`", reset.fixed("--to latest"))),
     )

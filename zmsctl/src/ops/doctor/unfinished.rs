@@ -7,6 +7,7 @@ use zms_sdk::{
     migration::presence::{Presences, Subject},
 };
 
+use super::subject;
 use super::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     error::CommandError,
@@ -27,7 +28,7 @@ pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Result<
     findings.extend(stopped.map(|drain| {
         let found =
             format!("has an unfinished drain ({}); {}", drain.counts(), drain.coordinators.describe());
-        Finding::warning(format!("cluster {}", drain.cluster), found)
+        Finding::warning(subject::Subject::new("cluster", &drain.cluster), found)
             .means("its remaining topics do not migrate")
             .action(format!("`{}` continues it with its stored options", drain.continuation))
     }));
@@ -60,5 +61,5 @@ fn migration(topic: &TopicName, record: &Record, coordinators: &Coordinators) ->
     } else {
         format!("let that command continue; {status}")
     };
-    Finding::warning(format!("topic {topic}"), found).means(meaning).action(action)
+    Finding::warning(subject::Subject::new("topic", &topic), found).means(meaning).action(action)
 }

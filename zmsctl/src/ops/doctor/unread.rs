@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use zms_sdk::{ClusterName, GroupName};
 
+use super::subject::Subject;
 use super::{Request, finding::Finding, snapshot::RegistrySnapshot};
 use crate::{
     context::Context,
@@ -29,12 +30,12 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
     let report = search(context, queries.flatten().collect(), context.timeout()).await;
     let unread = report.unread.iter().map(|unread| {
         let finding = if unread.is_stranded() { Finding::warning } else { Finding::note };
-        finding(format!("group {}", unread.query.group), unread.summary())
+        finding(Subject::new("group", &unread.query.group), unread.summary())
             .means(unread.meaning())
             .action(unread.action())
     });
     let unknown = report.unknown.iter().map(|(cluster, unknown)| {
-        Finding::warning(format!("cluster {cluster}"), unknown.summary())
+        Finding::warning(Subject::new("cluster", &cluster), unknown.summary())
             .without_reading(cluster.as_str())
             .means("a manual switch may have left records there")
             .action("fix the cause and run this again; after a timeout, use a longer --wait or one --topic")

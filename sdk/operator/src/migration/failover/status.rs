@@ -7,7 +7,7 @@ use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::{
         Mode,
-        failover::{ClusterState, Decision},
+        failover::{ClusterState, Decision, Obstacle},
     },
     text::escaped,
 };
@@ -81,6 +81,9 @@ pub struct TopicStatus {
     /// The reason for the topic's state. For a protected topic, the clients that have not tried the
     /// standby.
     pub reason: Option<String>,
+    /// Whether the reason is that no controller runs.
+    #[serde(skip)]
+    pub lacks_controller: bool,
 }
 
 impl TopicStatus {
@@ -106,6 +109,7 @@ impl TopicStatus {
             standby: topic.standby().cloned(),
             state,
             reason: obstacle.map(ToString::to_string),
+            lacks_controller: matches!(obstacle, Some(Obstacle::NoLeader)),
         })
     }
 }

@@ -81,7 +81,7 @@ impl Table {
                 "coordinators", "continuation", "waitsFor", "progress", "checkedAtMs",
             ],
             Self::Finished => &["topic", "from", "to", "outcome", "endedAtMs"],
-            Self::Findings => &["severity", "subject", "subjects", "found", "meaning", "action"],
+            Self::Findings => &["severity", "subject", "subjects", "kind", "names", "found", "meaning", "action"],
             Self::PlainGroups => &["topic", "group", "state", "cluster", "unread", "restart", "detail", "remedy"],
         }
     }

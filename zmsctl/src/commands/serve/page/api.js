@@ -42,7 +42,7 @@
  * @typedef {{ lag: number | null, lagBound: 'atMost' | 'atLeast' | 'about' | null }} Lag
  * @typedef {Traffic & Unhandled & { group: string, topics: string[] } & Lag} Group
  * @typedef {Record<'role' | 'of' | 'moves', string> & Record<'ip' | 'instance' | 'version' | 'started', string | null>} Client
- * @typedef {Record<'severity' | 'subject' | 'found' | 'meaning' | 'action', string> & { subjects: string[] }} Finding
+ * @typedef {Record<'severity' | 'subject' | 'kind' | 'found' | 'meaning' | 'action', string> & { names: string[] }} Finding
  *
  * @typedef {{ user: string | null, host: string | null, command: string }} Coordinator
  *

@@ -197,12 +197,11 @@ export function migration(row, status) {
 }
 
 /** @param {Finding} row */
-export function finding({ severity, subject, subjects, found, meaning, action }) {
-  const [kind] = subject.split(' ');
-  const isMerged = subjects.length > 1;
-  const names = subjects.slice(0, LISTED_SUBJECTS).map((it) => it.slice(it.indexOf(' ') + 1));
-  const more = subjects.length > names.length ? ` and ${number(subjects.length - names.length)} more` : '';
-  const title = isMerged ? `each of ${number(subjects.length)} ${kind}s` : subject;
+export function finding({ severity, subject, kind, names: all, found, meaning, action }) {
+  const isMerged = all.length > 1;
+  const names = all.slice(0, LISTED_SUBJECTS);
+  const more = all.length > names.length ? ` and ${number(all.length - names.length)} more` : '';
+  const title = isMerged ? `each of ${number(all.length)} ${kind}s` : subject;
   return html(
     'article',
     {},
