@@ -59,6 +59,10 @@ pub struct EngineError {
 }
 
 impl EngineError {
+    /// The names of two of librdkafka's error codes. On every engine, the reason of such an error begins so.
+    pub(crate) const UNKNOWN_PARTITION: &str = "UnknownPartition";
+    pub(crate) const ASSIGNOR_MISMATCH: &str = "InconsistentGroupProtocol";
+
     pub(crate) fn no_delay_levels() -> Self {
         let reason =
             "the message has a delay level or a delivery time, and these brokers cannot delay messages"
@@ -69,12 +73,11 @@ impl EngineError {
     /// Returns whether the cluster refuses the whole topic. A missing partition has the same kind, but is the
     /// fault of one message.
     pub(crate) fn is_refusal_of_topic(&self) -> bool {
-        let is_of_partition = ["UnknownPartition", "partition "].iter().any(|it| self.reason.starts_with(it));
-        self.kind.is_refusal_of_topic() && !is_of_partition
+        self.kind.is_refusal_of_topic() && !self.reason.starts_with(Self::UNKNOWN_PARTITION)
     }
 
     /// Whether the coordinator rejected a consumer that shares no assignor with the group's members.
     pub(crate) fn is_assignor_mismatch(&self) -> bool {
-        self.kind == FailureKind::Unsuited && self.reason.starts_with("InconsistentGroupProtocol")
+        self.kind == FailureKind::Unsuited && self.reason.starts_with(Self::ASSIGNOR_MISMATCH)
     }
 }

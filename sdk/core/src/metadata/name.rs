@@ -50,6 +50,15 @@ pub enum NameError {
     },
 }
 
+impl NameError {
+    /// Returns the same error for another kind of name that follows the same rules.
+    pub(super) fn of_kind(mut self, kind: &'static str) -> Self {
+        let (Self::Empty { what } | Self::TooLong { what, .. } | Self::Invalid { what, .. }) = &mut self;
+        *what = kind;
+        self
+    }
+}
+
 macro_rules! name {
     ($(#[$doc:meta])* $type:ident, $what:literal, $limit:expr, $valid:expr, $allowed:literal) => {
         $(#[$doc])*

@@ -30,7 +30,7 @@ impl PoolSettings {
     /// The reason why the name is invalid.
     pub fn parse_name(text: &str) -> Result<String, String> {
         let name = ClusterName::new(text).map(|name| name.to_string());
-        name.map_err(|error| error.to_string().replacen("cluster", "pool", 1))
+        name.map_err(|error| error.of_kind("pool").to_string())
     }
 
     /// Reads the settings from some fields of the cluster entry at `path`.

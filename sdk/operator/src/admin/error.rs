@@ -78,6 +78,8 @@ pub enum AdminError {
     Invalid {
         /// The field.
         field: String,
+        /// The name of the client property, if the field is one.
+        property: Option<String>,
         /// The problem, and the accepted values.
         reason: String,
     },
@@ -123,12 +125,16 @@ pub enum AdminError {
 
 impl AdminError {
     pub(super) fn invalid(field: &str, reason: impl Into<String>) -> Self {
-        Self::Invalid { field: field.to_owned(), reason: reason.into() }
+        Self::Invalid { field: field.to_owned(), property: None, reason: reason.into() }
     }
 }
 
 impl From<Dropped> for AdminError {
     fn from(dropped: Dropped) -> Self {
-        Self::Invalid { field: format!("property {}", dropped.name), reason: dropped.reason }
+        Self::Invalid {
+            field: format!("property {}", dropped.name),
+            property: Some(dropped.name),
+            reason: dropped.reason,
+        }
     }
 }

@@ -297,7 +297,7 @@ async fn producer_settings_are_checked_against_each_of_their_clusters() {
     let batch = |topic: &mut TopicMeta| set(&mut topic.producer, "batchSize", "500000");
     let orders = topic("orders");
     let refused = |result: Result<TopicMeta, AdminError>| match result {
-        Err(AdminError::Invalid { field, reason }) => {
+        Err(AdminError::Invalid { field, reason, .. }) => {
             assert!(field == "producer" && reason.contains("200000 bytes"), "{field}: {reason}");
         }
         other => panic!("{other:?}"),

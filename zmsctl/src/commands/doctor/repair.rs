@@ -86,8 +86,7 @@ fn result_text(steps: &[Step]) -> String {
     lines.extend(problems(steps));
     let mut next: Vec<_> =
         steps.iter().filter(|step| step.problem.is_none()).flat_map(|step| &step.next).collect();
-    // A client that does not follow would keep a migration from ending.
-    next.sort_by_key(|next| (next.starts_with("zmsctl"), *next));
+    next.sort();
     next.dedup();
     lines.extend(next.into_iter().map(|next| format!("Next: {next}")));
     joined(&lines)

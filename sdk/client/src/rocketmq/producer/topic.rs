@@ -130,7 +130,11 @@ impl Topic {
         match queue {
             Some(queue) if self.writable.contains(queue) => Ok(*queue),
             Some(_) => Err(failure(FailureKind::Other, format!("partition {partition} is not writable"))),
-            None => Err(failure(FailureKind::UnknownTopic, format!("partition {partition} does not exist"))),
+            None => {
+                let reason =
+                    format!("{}: partition {partition} does not exist", EngineError::UNKNOWN_PARTITION);
+                Err(failure(FailureKind::UnknownTopic, reason))
+            }
         }
     }
 

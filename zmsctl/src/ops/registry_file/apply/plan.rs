@@ -73,8 +73,8 @@ impl<'a> Plan<'a> {
             while let Some((step, result)) = writes.next().await {
                 match result {
                     Ok(_) => {}
-                    Err(AdminError::Invalid { field, reason }) => {
-                        self.faults.push(invalid(step.place, &field, &reason));
+                    Err(AdminError::Invalid { field, property, reason }) => {
+                        self.faults.push(invalid(step.place, &field, property.as_deref(), &reason));
                     }
                     Err(error @ AdminError::Secret { .. }) => {
                         self.faults.push(step.place.fault("properties", error));
@@ -133,8 +133,8 @@ impl<'a> Plan<'a> {
 }
 
 /// Finds the line of a field that `Admin` has rejected.
-fn invalid(place: &Place, field: &str, reason: &str) -> Fault {
-    let Some(name) = field.strip_prefix("property ") else {
+fn invalid(place: &Place, field: &str, property: Option<&str>, reason: &str) -> Fault {
+    let Some(name) = property else {
         return place.fault(field, format!("{field}: {reason}"));
     };
     let table = match place.kind {

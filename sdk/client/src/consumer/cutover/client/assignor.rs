@@ -200,7 +200,8 @@ impl ClientDriver {
 
     fn report_rejection(&self, check: &mut AssignorCheck, route: &GroupRoute, facts: &GroupFacts) {
         let (group, cluster, now) = (&route.group, &route.cluster.name, Instant::now());
-        let reason = format!("InconsistentGroupProtocol: {}", self.remedy(route, facts.live_assignor()));
+        let reason =
+            format!("{}: {}", EngineError::ASSIGNOR_MISMATCH, self.remedy(route, facts.live_assignor()));
         if self.context.health_monitor.present().failure.is_none() {
             error!(%group, %cluster, reason, "cannot join the group; still trying");
         }
