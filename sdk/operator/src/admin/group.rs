@@ -1,5 +1,6 @@
 //! Operations on consumer group entries, `/zms/consumergroup/<group>`.
 
+use zms_core::consumer::retry_topic;
 use zms_core::metadata::{
     ClusterMeta, Format, GroupMeta, MetaError, PLACEHOLDER_NAMES, TopicMeta,
     name::{GroupName, TopicName},
@@ -150,6 +151,18 @@ impl Admin {
     /// [`AdminError::Missing`].
     pub async fn members(&self, name: &GroupName) -> Result<Vec<LiveClient>, AdminError> {
         self.store.clients::<GroupMeta>(name.as_str()).await
+    }
+
+    /// Fails if `name` is the group that reads the retry topic of another.
+    async fn refuse_if_retry_reader(&self, name: &GroupName) -> Result<(), AdminError> {
+        let Some(owner) = retry_topic::group_of(name.as_str()) else { return Ok(()) };
+        let linked = match self.group_entry(&owner).await {
+            Ok(entry) => entry.retry_topic.is_some_and(|topic| topic.as_str() == name.as_str()),
+            Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => false,
+            Err(error) => return Err(error),
+        };
+        let user = linked.then(|| format!("group {owner}, whose retries it reads"));
+        ensure_unused::<GroupMeta>(name.as_str(), user.into_iter())
     }
 
     /// Returns the checks that guard a change of topic, cluster, gray release or linked topic.

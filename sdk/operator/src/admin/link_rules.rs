@@ -8,21 +8,7 @@ use zms_core::{
     },
 };
 
-use super::{Admin, Entry, error::AdminError, validate::ensure_unused};
-
-impl Admin {
-    /// Fails if `name` is the group that reads the retry topic of another.
-    pub(super) async fn refuse_if_retry_reader(&self, name: &GroupName) -> Result<(), AdminError> {
-        let Some(owner) = retry_topic::group_of(name.as_str()) else { return Ok(()) };
-        let linked = match self.group_entry(&owner).await {
-            Ok(entry) => entry.retry_topic.is_some_and(|topic| topic.as_str() == name.as_str()),
-            Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => false,
-            Err(error) => return Err(error),
-        };
-        let user = linked.then(|| format!("group {owner}, whose retries it reads"));
-        ensure_unused::<GroupMeta>(name.as_str(), user.into_iter())
-    }
-}
+use super::{Entry, error::AdminError};
 
 /// Describes the groups whose entries name `topic` as their retry topic or dead-letter topic.
 pub(super) fn linking_groups(topic: &TopicName, groups: &[Entry<GroupMeta>]) -> impl Iterator<Item = String> {

@@ -35,10 +35,9 @@ mod group_links;
 pub(crate) mod java;
 mod link_rules;
 pub(crate) mod membership;
-mod repair;
+mod restore;
 mod settings;
 mod store;
-mod strays;
 #[cfg(test)]
 mod tests;
 mod topic;
@@ -55,10 +54,8 @@ pub use group_links::{GroupLinks, Link};
 #[doc(hidden)]
 pub use membership::absent_consumers;
 #[doc(hidden)]
-pub use repair::TopicRepair;
+pub use restore::{StrayClient, TopicRepair};
 pub use settings::{BackupState, UnsyncedEntry};
-#[doc(hidden)]
-pub use strays::StrayClient;
 pub use zms_core::metadata::{
     BrokerKind, ClusterMeta, Format, GrayRelease, GroupMeta, MetaError, StatisticsLogger, TopicMeta,
 };
