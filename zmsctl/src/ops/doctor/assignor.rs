@@ -9,8 +9,7 @@ use zms_sdk::{
     admin::{GroupMeta, LiveClient},
 };
 
-use super::finding::Finding;
-use super::subject::Subject;
+use super::{finding::Finding, subject::Subject};
 
 /// Compares the assignor of the live members with the entry, and with the consumers that are registered to join them.
 pub(super) fn check(

@@ -9,8 +9,7 @@ use zms_core::{
 };
 use zms_sdk::{ClusterName, TopicName, migration::CLUSTER_BOUND, spi::TopicConfig};
 
-use super::subject::Subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{
     context::Context,
     ops::{

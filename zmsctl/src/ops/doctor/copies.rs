@@ -5,11 +5,11 @@ use futures_util::{StreamExt, future::join_all, stream};
 use zms_core::{migration::Owner, zmsctl};
 use zms_sdk::{ClusterName, TopicName};
 
-use super::subject::Subject;
 use super::{
     Request,
     finding::Finding,
     snapshot::{RegistrySnapshot, uses},
+    subject::Subject,
 };
 use crate::{
     context::Context,

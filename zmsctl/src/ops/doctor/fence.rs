@@ -16,11 +16,11 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
-use super::subject::Subject;
 use super::{
     Request, UNLESS_RESTORED,
     finding::Finding,
     snapshot::{RegistrySnapshot, uses},
+    subject::Subject,
 };
 use crate::{
     context::{Context, run_blocking},

@@ -4,8 +4,7 @@ use futures_util::{StreamExt, stream};
 use zms_core::migration::{Check, CheckStatus};
 use zms_sdk::admin::{Admin, AdminError, EntryName, Format};
 
-use super::subject::Subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::CONCURRENCY;
 use crate::ops::migration::remedy;
 

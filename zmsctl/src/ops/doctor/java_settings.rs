@@ -5,8 +5,7 @@ use zms_sdk::{
     admin::{Admin, AdminError},
 };
 
-use super::subject::Subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::registry::java::{self, Difference};
 
 pub(super) async fn check(admin: &Admin, snapshot: &RegistrySnapshot) -> Vec<Finding> {

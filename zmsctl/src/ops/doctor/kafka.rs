@@ -14,11 +14,11 @@ use zms_sdk::{
     spi::{BrokerSettings, ClusterAdmin, EngineError, OpenError, TopicInfo},
 };
 
-use super::subject::Subject;
 use super::{
     finding::Finding,
     limits, reads,
     snapshot::{RegistrySnapshot, uses},
+    subject::Subject,
     topic,
 };
 use crate::{

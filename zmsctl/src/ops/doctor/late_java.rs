@@ -3,8 +3,7 @@
 use futures_util::{StreamExt, stream};
 use zms_sdk::{TopicName, admin::Format, migration::Check};
 
-use super::subject::Subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::migration::remedy;
 use crate::{context::Context, error::CommandError, ops::CONCURRENCY};
 

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use zms_core::zmsctl;
 use zms_sdk::{producer::Limits, spi::BrokerSettings};
 
-use super::finding::Finding;
-use super::subject::Subject;
+use super::{finding::Finding, subject::Subject};
 
 /// The log overhead of a batch. Kafka's default `message.max.bytes` exceeds `replica.fetch.max.bytes` by this much,
 /// which is not worth a finding.

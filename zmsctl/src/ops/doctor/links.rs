@@ -7,8 +7,7 @@ use zms_sdk::{
     admin::{Admin, AdminError, GroupLinks, GroupMeta, Link},
 };
 
-use super::subject::Subject;
-use super::{finding::Finding, retries, snapshot::RegistrySnapshot};
+use super::{finding::Finding, retries, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{
     context::Context,
     ops::{

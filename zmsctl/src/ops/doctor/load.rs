@@ -2,8 +2,7 @@
 
 use zms_core::{placement::NEARLY_FULL, zmsctl};
 
-use super::subject::Subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{
     context::Context,
     ops::placement::{self, LoadRow, percent},

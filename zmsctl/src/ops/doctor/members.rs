@@ -20,10 +20,9 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
-use super::subject::Subject;
 use super::{
-    UNLESS_RESTORED, assignor, finding::Finding, snapshot::RegistrySnapshot, topic::partition_list,
-    uncommitted,
+    UNLESS_RESTORED, assignor, finding::Finding, snapshot::RegistrySnapshot, subject::Subject,
+    topic::partition_list, uncommitted,
 };
 use crate::{
     context::run_blocking,

@@ -7,8 +7,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator},
 };
 
-use super::subject::Subject;
-use super::{Request, finding::Finding, plain_groups, snapshot::RegistrySnapshot};
+use super::{Request, finding::Finding, plain_groups, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{
     context::Context,
     error::CommandError,

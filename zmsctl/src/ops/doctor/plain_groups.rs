@@ -10,8 +10,7 @@ use zms_sdk::{
     },
 };
 
-use super::subject::Subject;
-use super::{Request, finding::Finding};
+use super::{Request, finding::Finding, subject::Subject};
 use crate::ops::CONCURRENCY;
 
 /// Also returns the states that the findings are based on.

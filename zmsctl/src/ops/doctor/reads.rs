@@ -7,8 +7,7 @@ use zms_sdk::{
     spi::{ClusterAdmin, EngineError},
 };
 
-use super::finding::Finding;
-use super::subject::Subject;
+use super::{finding::Finding, subject::Subject};
 use crate::text::plural;
 
 /// The number of topics between two looks at the deadline. An engine may spend one timeout on each.

@@ -13,8 +13,7 @@ use zms_sdk::{
     spi::Engines,
 };
 
-use super::subject::Subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::registry::snapshot::Entries;
 
 pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {

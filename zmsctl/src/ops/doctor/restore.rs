@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use futures_util::{StreamExt, stream};
 use zms_core::migration::restore::{Doubt, locate};
 
-use super::subject::Subject;
 use super::{
     Request,
     finding::{Finding, Severity},
     snapshot::RegistrySnapshot,
+    subject::Subject,
 };
 use crate::{
     context::Context,

@@ -8,8 +8,7 @@ use zms_sdk::{
     admin::{Admin, AdminError},
 };
 
-use super::subject::Subject;
-use super::{finding::Finding, links::LinkedGroup, snapshot::RegistrySnapshot};
+use super::{finding::Finding, links::LinkedGroup, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{
     context::Context,
     ops::{

@@ -3,10 +3,10 @@
 use zms_core::metadata::path;
 use zms_sdk::spi::{Registry, RegistryError, Right};
 
-use super::subject::Subject;
 use super::{
     finding::Finding,
     snapshot::{RegistrySnapshot, Scope},
+    subject::Subject,
 };
 
 const SECURE: &str = "`zmsctl secure --services USER:PASSWORD`, as docs/security.md describes";

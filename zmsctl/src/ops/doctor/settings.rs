@@ -3,10 +3,10 @@
 use zms_core::zmsctl;
 use zms_sdk::admin::{Admin, BackupState, Format, UnsyncedEntry};
 
-use super::subject::Subject;
 use super::{
     finding::Finding,
     snapshot::{RegistrySnapshot, or_finding},
+    subject::Subject,
 };
 use crate::error::CommandError;
 

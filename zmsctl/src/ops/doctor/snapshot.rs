@@ -12,8 +12,7 @@ use zms_sdk::{
     spi::RegistryError,
 };
 
-use super::subject::Subject;
-use super::{Request, finding::Finding};
+use super::{Request, finding::Finding, subject::Subject};
 use crate::{
     error::CommandError,
     ops::{failure_topics::links::Role, registry::snapshot::Snapshot},

@@ -2,8 +2,7 @@
 
 use zms_core::metadata::{ClusterMeta, GroupMeta, MetaWarning, TopicMeta};
 
-use super::subject::Subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 
 pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
     let mut findings = Vec::new();

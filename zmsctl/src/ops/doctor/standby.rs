@@ -7,8 +7,7 @@ use zms_sdk::{
     migration::{Check, CheckStatus, FailoverState},
 };
 
-use super::subject::Subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::migration::remedy;
 use crate::{context::Context, error::CommandError, ops::migration::failover, text::plural};
 

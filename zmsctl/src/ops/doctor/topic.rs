@@ -6,8 +6,7 @@ use zms_sdk::{
     admin::{BrokerKind, ClusterMeta},
 };
 
-use super::subject::Subject;
-use super::{UNLESS_RESTORED, finding::Finding, kafka::TopicDescription, limits::number};
+use super::{UNLESS_RESTORED, finding::Finding, kafka::TopicDescription, limits::number, subject::Subject};
 use crate::text::plural;
 
 /// librdkafka's default of `message.max.bytes`, which the SDK does not change.

@@ -6,8 +6,7 @@ use zms_sdk::{
     spi::{CommittedOffset, LogRange},
 };
 
-use super::subject::Subject;
-use super::{finding::Finding, topic::partition_list};
+use super::{finding::Finding, subject::Subject, topic::partition_list};
 use crate::text::plural;
 
 /// Kafka's own consumers skip the records of such a partition by default. A member of the SDK cannot tell it from

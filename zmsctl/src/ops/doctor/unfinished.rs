@@ -7,8 +7,7 @@ use zms_sdk::{
     migration::presence::{Presences, Subject},
 };
 
-use super::subject;
-use super::{finding::Finding, snapshot::RegistrySnapshot};
+use super::{finding::Finding, snapshot::RegistrySnapshot, subject};
 use crate::{
     error::CommandError,
     ops::migration::{coordinators::Coordinators, drain_job::DrainStatus},

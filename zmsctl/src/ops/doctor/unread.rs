@@ -4,8 +4,7 @@ use std::collections::BTreeSet;
 
 use zms_sdk::{ClusterName, GroupName};
 
-use super::subject::Subject;
-use super::{Request, finding::Finding, snapshot::RegistrySnapshot};
+use super::{Request, finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{
     context::Context,
     ops::backlog::stranded::{Query, clusters_of, search},
