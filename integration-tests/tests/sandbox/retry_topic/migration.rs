@@ -12,7 +12,7 @@ use zms_sdk::{
     testing::Sandbox,
 };
 
-use super::{deployment, subscribe};
+use super::{deployment, has_confirmed_retries, subscribe};
 
 const TOPICS: [&str; 3] = ["orders", "retry.billing", "dlq.billing"];
 
@@ -31,10 +31,7 @@ async fn running() -> (Sandbox, Zms, Subscription) {
 async fn running_without_links() -> (Sandbox, Zms, Subscription) {
     let (sandbox, zms) = deployment(18).await;
     let billing = subscribe(&zms, &Recorder::new(), |_, _| Outcome::Done).await;
-    eventually_async("the member has registered", async || {
-        !sandbox.migrator().failure_topics(&"orders".parse().unwrap()).await.unwrap().retries.is_empty()
-    })
-    .await;
+    eventually_async("the member has registered", async || has_confirmed_retries(&sandbox).await).await;
     (sandbox, zms, billing)
 }
 

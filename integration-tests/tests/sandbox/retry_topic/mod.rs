@@ -50,6 +50,12 @@ async fn subscribe(zms: &Zms, calls: &Recorder, decide: fn(usize, u32) -> Outcom
     subscription.await.unwrap()
 }
 
+/// Returns whether the entry or a member of a group of `orders` names a retry topic.
+async fn has_confirmed_retries(sandbox: &Sandbox) -> bool {
+    let groups = sandbox.migrator().failure_topics(&"orders".parse().unwrap()).await.unwrap();
+    groups.into_values().filter_map(|links| links.retries).any(|link| link.is_confirmed)
+}
+
 async fn await_stored(subscription: &Subscription, count: u64) {
     eventually("the retries are stored", || subscription.inspect().counts.stored_retries >= count).await;
 }
@@ -228,16 +234,11 @@ async fn a_subscription_that_cannot_use_a_retry_topic_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_running_members_make_a_topic_a_retry_topic() {
     let (sandbox, zms) = deployment(18).await;
-    let (migrator, orders) = (sandbox.migrator(), "orders".parse().unwrap());
     let plain = Recorder::new().attach(zms.subscribe("billing")).await;
     plain.ready().await.unwrap();
-    assert!(migrator.failure_topics(&orders).await.unwrap().retries.is_empty());
+    assert!(!has_confirmed_retries(&sandbox).await);
     plain.shutdown(TIMEOUT).await.unwrap();
 
     let _billing = subscribe(&zms, &Recorder::new(), |_, _| Outcome::Done).await;
-    let retries: zms_sdk::TopicName = "retry.billing".parse().unwrap();
-    eventually_async("it is named", async || {
-        migrator.failure_topics(&orders).await.unwrap().retries.contains(&retries)
-    })
-    .await;
+    eventually_async("it is named", async || has_confirmed_retries(&sandbox).await).await;
 }

@@ -4,9 +4,13 @@ use std::sync::Arc;
 
 use zms_core::{
     consumer::retry_topic,
-    metadata::name::{ClusterName, GroupName, TopicName},
+    metadata::{
+        name::{ClusterName, GroupName, TopicName},
+        path,
+    },
     migration::{
         BrokerQuery, BrokerResponse, Check, Coordinator, Mode, Phase, Record, Risk, SafetyOverrides, Task,
+        Versioned, Write, WriteOp,
     },
 };
 
@@ -18,7 +22,10 @@ use super::{
     handle::Updates,
     preflight::{DrainCache, PreflightGate},
 };
-use crate::admin::Admin;
+use crate::{
+    admin::Admin,
+    registry::{port::RegistryError, write::commit},
+};
 
 /// The action on one topic.
 #[derive(Debug, Clone)]
@@ -88,6 +95,32 @@ impl Migrator {
             updates.cutover.send_replace(true);
         }
         result
+    }
+
+    /// Applies [`MigrationOptions::await_producers`] to the topic's running migration. A source that is
+    /// already fenced stays so.
+    #[doc(hidden)]
+    pub async fn update_wait(
+        &self,
+        topic: &TopicName,
+        options: &MigrationOptions,
+    ) -> Result<(), MigrationError> {
+        let Some(period) = options.awaits_producers() else { return Ok(()) };
+        while let Some(Versioned { value: record, version, .. }) = self.record(topic).await? {
+            let can_stay_open = record.is_running()
+                && matches!(record.mode, Mode::Ordered | Mode::Fast)
+                && record.history_copy().is_none();
+            if !can_stay_open || record.awaits_producers() == Some(period) {
+                break;
+            }
+            let ops = vec![WriteOp::Set { path: path::migration(topic), data: record.encode(), version }];
+            let write = Write { purpose: "await plain producers".to_owned(), ops };
+            match commit(&*self.shared.registry, write.awaiting_producers(topic, period)).await {
+                Err(RegistryError::Conflict { .. }) => {}
+                result => return Ok(result?),
+            }
+        }
+        Ok(())
     }
 
     pub(super) async fn drive(

@@ -1,7 +1,8 @@
 //! The entry point of the operator API.
 
-use std::{collections::BTreeMap, num::NonZeroU64, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, num::NonZeroU64, sync::Arc, time::Duration};
 
+use tokio::sync::watch;
 use zms_core::{
     metadata::{
         BrokerKind,
@@ -24,6 +25,7 @@ use super::{
     open_source,
     options::MigrationOptions,
     preflight::{self, DrainCache, Preflight},
+    presence::{self, Presence, Subject},
     progress::MigrationProgress,
     queries,
     reader::Reader,
@@ -91,6 +93,21 @@ impl Migrator {
     pub fn waiting(mut self, wait: Duration) -> Self {
         Arc::make_mut(&mut self.shared).wait = wait;
         self
+    }
+
+    /// Sets the command that the registry shows while this migrator runs a migration. It must hold no secret.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn run_by(mut self, command: &str) -> Self {
+        Arc::make_mut(&mut self.shared).presence = Presence::running(command);
+        self
+    }
+
+    /// Shows this process as running `subject`, until the future is dropped.
+    #[doc(hidden)]
+    pub async fn show_presence(&self, subject: Subject<'_>) -> Infallible {
+        let own = watch::Sender::new(Some(self.shared.presence.clone()));
+        presence::keep(&self.shared.registry, subject, own.subscribe()).await
     }
 
     /// Returns the refusals and warnings that [`start`](Self::start) would report. Writes nothing. Cancel safe.

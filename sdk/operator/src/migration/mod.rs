@@ -62,8 +62,8 @@
 
 mod action;
 mod clusters;
+mod copies;
 mod copy;
-mod dead_letters;
 mod drain;
 mod driver;
 mod error;
@@ -84,7 +84,6 @@ mod migrator;
 mod node_cache;
 mod open_source;
 mod options;
-mod ownership;
 mod pause_timer;
 mod placeholder_members;
 mod preflight;
@@ -93,7 +92,6 @@ pub mod presence;
 mod progress;
 mod queries;
 mod reader;
-mod reopen;
 mod report;
 mod scheduler;
 mod shared;
@@ -115,6 +113,7 @@ pub use zms_core::migration::{
 pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 
 pub use self::{
+    copies::ReopenOutcome,
     drain::{DrainOptions, TopicPlan},
     error::MigrationError,
     failover::{
@@ -129,7 +128,6 @@ pub use self::{
     options::MigrationOptions,
     preflight::Preflight,
     progress::{AckStatus, ClientProgress, ClientRole, CopyProgress, GroupProgress, MigrationProgress},
-    reopen::ReopenOutcome,
     report::{GroupCutover, MigrationOutcome, MigrationReport},
     scheduler::{ClusterDrain, DrainProgress, TopicDrain, TopicState},
 };
@@ -137,7 +135,6 @@ pub use self::{
 // For `zmsctl`.
 #[doc(hidden)]
 pub use self::{
-    failover::FailureTopics,
     preflight::PlannedGroup,
     target::{CLUSTER_BOUND, classified_settings, topic_defaults},
 };

@@ -1,53 +1,21 @@
-//! Changes and describes the wait of a migration that leaves its source open for plain producers.
+//! Describes the wait of a migration that leaves its source open for plain producers.
 
 use std::time::Duration;
 
 use tokio::sync::watch;
 use zms_core::{
-    metadata::{name::TopicName, path},
-    migration::{Blocker, Mode, ObservedState, Step, Versioned, Write, WriteOp},
+    metadata::name::TopicName,
+    migration::{Blocker, ObservedState, Step},
 };
 
 use super::{
-    MigrationError, MigrationOptions, Migrator,
     presence::{Presence, Presences, QuietSource, Subject},
     shared::Shared,
 };
-use crate::{
-    registry::{port::RegistryError, write::commit},
-    util::clock::unix_ms,
-};
+use crate::{registry::port::RegistryError, util::clock::unix_ms};
 
 /// The time of the last write is derived from two clocks, so a smaller change is not a new write.
 const CLOCK_JITTER_MS: u64 = 500;
-
-impl Migrator {
-    /// Applies [`MigrationOptions::await_producers`] to the topic's running migration. A source that is
-    /// already fenced stays so.
-    #[doc(hidden)]
-    pub async fn update_wait(
-        &self,
-        topic: &TopicName,
-        options: &MigrationOptions,
-    ) -> Result<(), MigrationError> {
-        let Some(period) = options.awaits_producers() else { return Ok(()) };
-        while let Some(Versioned { value: record, version, .. }) = self.record(topic).await? {
-            let can_stay_open = record.is_running()
-                && matches!(record.mode, Mode::Ordered | Mode::Fast)
-                && record.history_copy().is_none();
-            if !can_stay_open || record.awaits_producers() == Some(period) {
-                break;
-            }
-            let ops = vec![WriteOp::Set { path: path::migration(topic), data: record.encode(), version }];
-            let write = Write { purpose: "await plain producers".to_owned(), ops };
-            match commit(&*self.shared.registry, write.awaiting_producers(topic, period)).await {
-                Err(RegistryError::Conflict { .. }) => {}
-                result => return Ok(result?),
-            }
-        }
-        Ok(())
-    }
-}
 
 /// Tells the owners of the producers where to send.
 pub(super) async fn add_address(shared: &Shared, state: &ObservedState, step: &mut Step) {

@@ -19,7 +19,6 @@ use zms_core::{
     text::escaped,
 };
 
-use super::Migrator;
 use crate::registry::port::{RegistryError, SharedRegistry};
 
 /// The nodes are not below the migration records, because an export would save them as persistent nodes.
@@ -130,23 +129,6 @@ impl Presences {
 
     pub fn of(&self, subject: Subject<'_>) -> &[Presence] {
         self.0.get(&subject.to_string()).map_or(&[], Vec::as_slice)
-    }
-}
-
-impl Migrator {
-    /// Sets the command that the registry shows while this migrator runs a migration. It must hold no secret.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn run_by(mut self, command: &str) -> Self {
-        Arc::make_mut(&mut self.shared).presence = Presence::running(command);
-        self
-    }
-
-    /// Shows this process as running `subject`, until the future is dropped.
-    #[doc(hidden)]
-    pub async fn show_presence(&self, subject: Subject<'_>) -> Infallible {
-        let presence = watch::Sender::new(Some(self.shared.presence.clone()));
-        keep(&self.shared.registry, subject, presence.subscribe()).await
     }
 }
 

@@ -3,16 +3,23 @@
 use std::{sync::Arc, time::Duration};
 
 use tokio::{sync::Semaphore, time::Instant};
-use zms_core::migration::{CoordinatorConfig, Mode, Now};
+use zms_core::{
+    metadata::name::{GroupName, TopicName},
+    migration::{CoordinatorConfig, Mode, Now},
+};
 
 use super::{
     clusters::{Clusters, QUERY_TIMEOUT},
     copy::CopyLimits,
-    groups::Groups,
+    groups::{Binding, Groups},
     inventory::ScanCache,
     presence::Presence,
 };
-use crate::{engine::Engines, registry::port::SharedRegistry, util::clock::unix_ms};
+use crate::{
+    engine::Engines,
+    registry::port::{RegistryError, SharedRegistry},
+    util::clock::unix_ms,
+};
 
 /// The maximum number of topics whose producers one process pauses at a time. Held records use buffer memory
 /// during a pause.
@@ -76,5 +83,15 @@ impl Shared {
 
     pub(super) fn now(&self) -> Now {
         Now { monotonic: self.begun.elapsed(), unix_ms: unix_ms() }
+    }
+
+    /// The cache finds the topic's groups, so the number of requests does not depend on the other groups.
+    pub(super) async fn groups_of(&self, topic: &TopicName) -> Result<Vec<GroupName>, RegistryError> {
+        let bindings = self.groups.read().await?;
+        let groups = bindings.values().filter_map(|binding| match binding {
+            Binding::To(group, topics, _) if topics.contains(topic) => Some(group.clone()),
+            _ => None,
+        });
+        Ok(groups.collect())
     }
 }

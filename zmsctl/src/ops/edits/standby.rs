@@ -114,7 +114,7 @@ async fn failure_topics_beside(
     let mut found = BTreeSet::new();
     for topic in topics {
         let cluster = admin.topic(topic).await?.cluster;
-        for links in migrator.failure_topics(topic).await?.groups.into_values() {
+        for links in migrator.failure_topics(topic).await?.into_values() {
             // A topic that only has the name of a retry topic may belong to an application.
             let retries = links.retries.filter(|link| link.is_confirmed);
             for link in retries.into_iter().chain(links.dead_letters) {

@@ -16,6 +16,7 @@ use zms_core::{
 
 use super::topics::Topic;
 use crate::migration::Migrator;
+use crate::migration::failure_topics::links;
 
 /// The time between two reads of a topic's clients, and between two checks of a standby that has a problem.
 const SHORT_PERIOD: Duration = Duration::from_secs(2);
@@ -123,8 +124,8 @@ impl Checks {
             let _permit = permits.acquire().await;
             let read_at = migrator.shared.now().monotonic;
             let read = tokio::try_join!(
-                migrator.client_reports(&name, standby.as_ref()),
-                migrator.read_dead_letter_topics(&name)
+                super::clients::client_reports(&migrator.shared, &name, standby.as_ref()),
+                links::topics(&migrator.shared, &name)
             );
             let clients = read.ok().map(|((reports, access), dead_letter_topics)| Clients {
                 read_at,

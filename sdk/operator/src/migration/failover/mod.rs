@@ -26,7 +26,6 @@ mod surveyor;
 mod topics;
 
 pub use self::{
-    clients::FailureTopics,
     controller::{Controller, ControllerOptions},
     status::{ClusterStatus, ControllerEvent, ControllerStatus, FailoverState, TopicStatus},
 };

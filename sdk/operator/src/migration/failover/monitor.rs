@@ -206,7 +206,7 @@ impl<'a> Round<'a> {
     }
 
     async fn votes_of(&self, topic: &Topic) -> Result<(TopicName, Ballot), RegistryError> {
-        let read = |of| self.monitor.migrator.producer_reports(of, topic.standby());
+        let read = |of| super::clients::producer_reports(&self.monitor.migrator.shared, of, topic.standby());
         let (mut reports, mut access) = read(&topic.name).await?;
         // The producers of a topic that has failed over no longer report on the cluster that it has left.
         if self.parents(topic).iter().any(|parent| parent.is_failing_over_from(topic.cluster())) {

@@ -15,34 +15,27 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The status of a topic whose cluster has failed while no controller runs.
 static UNATTENDED: Decision = Decision::Wait(Obstacle::NoLeader);
 
-impl Migrator {
-    /// Returns the status that a [`Controller`](super::Controller) would report for each of `topics` that has
-    /// a standby. Probes their clusters and checks their standbys, and writes nothing. What is not known after
-    /// `timeout` leaves a topic unprotected. Cancel safe.
-    ///
-    /// # Errors
-    /// [`MigrationError::Registry`].
-    pub async fn failover_status(
-        &self,
-        topics: &[TopicName],
-        timeout: Duration,
-    ) -> Result<Vec<TopicStatus>, MigrationError> {
-        let candidates = Candidates::read(&self.shared.registry).await?;
-        let policy = candidates.leading(FailoverPolicy::default());
-        let mut monitor = Monitor::new(self.clone());
-        let began = Instant::now();
-        loop {
-            let assessment = monitor.assess(policy, candidates.has_leader(), Some(topics)).await?;
-            if assessment.is_complete || began.elapsed() >= timeout {
-                let wanted = assessment.decisions.iter().filter(|(topic, _)| topics.contains(&topic.name));
-                let status = |(topic, decision): &(Topic, Decision)| {
-                    let is_unattended = !candidates.has_leader() && awaits_failover(decision);
-                    monitor.status(topic, if is_unattended { &UNATTENDED } else { decision })
-                };
-                return Ok(wanted.filter_map(status).collect());
-            }
-            sleep(POLL_INTERVAL).await;
+/// See [`Migrator::failover_status`].
+pub(super) async fn status(
+    migrator: &Migrator,
+    topics: &[TopicName],
+    timeout: Duration,
+) -> Result<Vec<TopicStatus>, MigrationError> {
+    let candidates = Candidates::read(&migrator.shared.registry).await?;
+    let policy = candidates.leading(FailoverPolicy::default());
+    let mut monitor = Monitor::new(migrator.clone());
+    let began = Instant::now();
+    loop {
+        let assessment = monitor.assess(policy, candidates.has_leader(), Some(topics)).await?;
+        if assessment.is_complete || began.elapsed() >= timeout {
+            let wanted = assessment.decisions.iter().filter(|(topic, _)| topics.contains(&topic.name));
+            let status = |(topic, decision): &(Topic, Decision)| {
+                let is_unattended = !candidates.has_leader() && awaits_failover(decision);
+                monitor.status(topic, if is_unattended { &UNATTENDED } else { decision })
+            };
+            return Ok(wanted.filter_map(status).collect());
         }
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -1,4 +1,4 @@
-//! Checks in advance that a topic could fail over to a cluster, and creates the topic there.
+//! The operator's side of a failover: checks that a topic could fail over to a cluster, and creates it there.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,9 +14,11 @@ use zms_core::{
     zmsctl,
 };
 
+use super::{clients, query, status::TopicStatus};
 use crate::admin::{Admin, AdminError, java};
 use crate::migration::{
     MigrationError, MigrationOptions, Migrator,
+    failure_topics::links,
     grow::request_partitions,
     hand_over::{Inquiry, store},
     inventory::SCAN_AGE,
@@ -99,6 +101,20 @@ impl Migrator {
         stream::iter(checks.collect::<Vec<_>>()).buffered(CONCURRENCY).try_collect().await
     }
 
+    /// Returns the status that a [`Controller`](super::Controller) would report for each of `topics` that has
+    /// a standby. Probes their clusters and checks their standbys, and writes nothing. What is not known after
+    /// `timeout` leaves a topic unprotected. Cancel safe.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn failover_status(
+        &self,
+        topics: &[TopicName],
+        timeout: Duration,
+    ) -> Result<Vec<TopicStatus>, MigrationError> {
+        query::status(self, topics, timeout).await
+    }
+
     /// The topic may fail over before a controller has searched its cluster.
     async fn remember_plain_groups(
         &self,
@@ -139,7 +155,7 @@ impl Migrator {
     /// Finds a dead-letter topic that is on another cluster than `topic`, and does not accept writes there.
     /// The monitor judges the others by whether they would fail over too.
     async fn unusable_dead_letter_topic(&self, topic: &TopicName) -> Result<Option<Check>, AdminError> {
-        let names = self.read_dead_letter_topics(topic).await?;
+        let names = links::topics(&self.shared, topic).await?;
         let admin = Admin::new(Arc::clone(&self.shared.registry));
         for name in names {
             let cluster = match admin.topic(&name).await {
@@ -226,7 +242,7 @@ impl Migrator {
 
     /// Finds a topic whose registered producers cannot confirm an outage.
     async fn silent_producers(&self, topic: &TopicName) -> Result<Option<Check>, MigrationError> {
-        let (reports, _) = self.producer_reports(topic, None).await?;
+        let (reports, _) = clients::producer_reports(&self.shared, topic, None).await?;
         let detail = "none of the registered producers reports on its cluster, so no outage can be confirmed";
         let remedy =
             "run a producer with this version of the SDK; Java clients and version 0.1.0 do not report";

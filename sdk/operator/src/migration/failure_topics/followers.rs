@@ -1,19 +1,19 @@
 //! Checks and runs the migration of one topic together with those of its retry and dead-letter topics.
 
-use std::{slice, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, slice, sync::Arc, time::Duration};
 
 use futures_util::future::{join, try_join_all};
 use tokio::sync::watch;
 use zms_core::{
-    metadata::name::TopicName,
+    metadata::name::{GroupName, TopicName},
     migration::{Blocker, Check, Remedy, Warning},
     text::escaped,
     zmsctl,
 };
 
-use super::{Action, CHECK, Covered, Selection, obstacle};
+use super::{Action, CHECK, Covered, Selection, links, obstacle};
 use crate::{
-    admin::AdminError,
+    admin::{AdminError, GroupLinks},
     migration::{
         ClusterDrain, DrainProgress, MigrationError, MigrationHandle, MigrationOptions, MigrationOutcome,
         MigrationProgress, MigrationReport, Migrator, Preflight, TopicDrain, TopicPlan, TopicState,
@@ -108,6 +108,17 @@ impl Selection {
 }
 
 impl Migrator {
+    /// Returns the retry topic and the dead-letter topics of each of a topic's groups.
+    ///
+    /// # Errors
+    /// [`MigrationError::Registry`].
+    pub async fn failure_topics(
+        &self,
+        topic: &TopicName,
+    ) -> Result<BTreeMap<GroupName, GroupLinks>, MigrationError> {
+        Ok(links::by_group(&self.shared, topic).await?)
+    }
+
     /// Returns a check for each retry and dead-letter topic that is not on the target.
     pub(in crate::migration) async fn check_followers(
         &self,

@@ -8,6 +8,7 @@
 //! groups' entries and the migration records, so it does not matter when an earlier command was killed.
 
 mod followers;
+pub(super) mod links;
 mod selection;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

@@ -283,7 +283,7 @@ pub(in crate::migration) async fn of_parent(
     migrator: &Migrator,
     parent: &TopicName,
 ) -> Result<Vec<FailureTopic>, RegistryError> {
-    let groups = migrator.read_failure_topics(parent).await?.groups;
+    let groups = super::links::by_group(&migrator.shared, parent).await?;
     let parent_groups = Arc::new(groups.keys().cloned().collect());
     let new = |group: &GroupName, link: Link, is_retries| FailureTopic {
         name: link.topic,

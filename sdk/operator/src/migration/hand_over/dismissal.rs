@@ -2,29 +2,26 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use tokio::time::sleep;
 use zms_core::{
     metadata::name::{ClusterName, TopicName},
     migration::{
         Check,
-        hand_over::{PlainGroup, Progress, ShareGroup},
+        hand_over::{PlainGroup, Progress},
     },
 };
 
 use super::{
+    CONCURRENT_TOPICS,
     inquiry::{Inquiry, Tracked},
     store,
 };
 use crate::{
     engine::inspect::{BrokerGroup, Committer},
-    migration::{
-        MigrationError, Migrator, inventory::SCAN_AGE, json, preflight::COMMIT_WINDOW, shared::Shared,
-    },
+    migration::{MigrationError, inventory::SCAN_AGE, json, preflight::COMMIT_WINDOW, shared::Shared},
 };
-
-const CONCURRENT_TOPICS: usize = 16;
 
 /// The state of a group on the cluster where it last ran, according to the brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -55,47 +52,11 @@ pub struct Reader {
 }
 
 /// The offsets of a group that may run without members, to compare them with later ones.
-type Watched = BTreeMap<(ClusterName, String), BrokerGroup>;
-
-impl Migrator {
-    /// Returns the plain groups of `topics` whose names `selects` accepts, and the reasons why some may be
-    /// missing.
-    #[doc(hidden)]
-    pub async fn plain_readers(
-        &self,
-        topics: &[TopicName],
-        selects: &(dyn Fn(&str) -> bool + Sync),
-    ) -> Result<(Vec<Reader>, Vec<Check>), MigrationError> {
-        let shared = &self.shared.patient_once();
-        let reads: Vec<_> = topics.iter().map(|topic| readers_of(shared, topic, selects)).collect();
-        let found: Vec<_> = stream::iter(reads).buffered(CONCURRENT_TOPICS).try_collect().await?;
-        let (mut readers, mut watched, mut gaps) = (Vec::new(), Watched::new(), Vec::new());
-        for (of_topic, to_watch, of_scans) in found {
-            readers.extend(of_topic);
-            watched.extend(to_watch);
-            gaps.extend(of_scans.into_iter().filter(|gap| !gaps.contains(gap)).collect::<Vec<_>>());
-        }
-        let advancing = advancing(shared, watched).await;
-        for reader in readers.iter_mut().filter(|reader| advancing.contains(&reader.group)) {
-            reader.activity = Activity::Running;
-        }
-        Ok((readers, gaps))
-    }
-
-    /// Like [`dismiss`](Self::dismiss), for several groups of [`plain_readers`](Self::plain_readers).
-    #[doc(hidden)]
-    pub async fn dismiss_all(&self, topic: &TopicName, groups: Vec<String>) -> Result<(), MigrationError> {
-        let shared = &self.shared.patient();
-        let inquiry = searching(shared, topic).await?.only_groups(groups.clone());
-        inquiry.update_with(PlainGroup::dismiss).await?;
-        inquiry.update_share_groups(ShareGroup::dismiss).await?;
-        dismiss_entries(shared, topic, groups).await
-    }
-}
+pub(super) type Watched = BTreeMap<(ClusterName, String), BrokerGroup>;
 
 /// Stores the dismissal of the registered groups that the brokers do not know, because a running migration
 /// waits for them all the same.
-async fn dismiss_entries(
+pub(super) async fn dismiss_entries(
     shared: &Shared,
     topic: &TopicName,
     names: Vec<String>,
@@ -117,7 +78,10 @@ async fn dismiss_entries(
 }
 
 /// Covers the groups on the topic's cluster and on the one that it has last left.
-async fn searching<'a>(shared: &'a Shared, topic: &'a TopicName) -> Result<Inquiry<'a>, MigrationError> {
+pub(super) async fn searching<'a>(
+    shared: &'a Shared,
+    topic: &'a TopicName,
+) -> Result<Inquiry<'a>, MigrationError> {
     let mut inquiry = Inquiry::new(shared, topic).thorough();
     let Some(route) = store::route(shared, topic).await? else { return Ok(inquiry) };
     // A group that has yet to follow may have start offsets on the topic's cluster, so the former comes first.
@@ -129,7 +93,7 @@ async fn searching<'a>(shared: &'a Shared, topic: &'a TopicName) -> Result<Inqui
     Ok(inquiry)
 }
 
-async fn readers_of(
+pub(super) async fn readers_of(
     shared: &Shared,
     topic: &TopicName,
     selects: &(dyn Fn(&str) -> bool + Sync),
@@ -190,7 +154,7 @@ fn hides_members(group: &PlainGroup, found: &BrokerGroup) -> bool {
 }
 
 /// Returns the groups that commit within [`COMMIT_WINDOW`], or cannot be shown not to.
-async fn advancing(shared: &Shared, watched: Watched) -> BTreeSet<String> {
+pub(super) async fn advancing(shared: &Shared, watched: Watched) -> BTreeSet<String> {
     if !watched.is_empty() {
         sleep(COMMIT_WINDOW).await;
     }

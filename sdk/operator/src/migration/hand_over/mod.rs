@@ -51,6 +51,7 @@ use super::{MigrationError, Migrator, inventory::SCAN_AGE};
 
 /// The name of the preflight check that says that a topic has plain groups, or may have some.
 pub const CHECK: &str = "hand-over";
+const CONCURRENT_TOPICS: usize = 16;
 const CONCURRENT_REQUESTS: usize = 64;
 
 /// A remembered group's claim on the records of one cluster.
@@ -216,5 +217,71 @@ impl Migrator {
             }
         }
         Ok(families)
+    }
+
+    /// Returns the plain groups of `topics` whose names `selects` accepts, and the reasons why some may be
+    /// missing.
+    #[doc(hidden)]
+    pub async fn plain_readers(
+        &self,
+        topics: &[TopicName],
+        selects: &(dyn Fn(&str) -> bool + Sync),
+    ) -> Result<(Vec<Reader>, Vec<Check>), MigrationError> {
+        let shared = &self.shared.patient_once();
+        let reads: Vec<_> =
+            topics.iter().map(|topic| dismissal::readers_of(shared, topic, selects)).collect();
+        let found: Vec<_> = stream::iter(reads).buffered(CONCURRENT_TOPICS).try_collect().await?;
+        let (mut readers, mut watched, mut gaps) = (Vec::new(), dismissal::Watched::new(), Vec::new());
+        for (of_topic, to_watch, of_scans) in found {
+            readers.extend(of_topic);
+            watched.extend(to_watch);
+            gaps.extend(of_scans.into_iter().filter(|gap| !gaps.contains(gap)).collect::<Vec<_>>());
+        }
+        let advancing = dismissal::advancing(shared, watched).await;
+        for reader in readers.iter_mut().filter(|reader| advancing.contains(&reader.group)) {
+            reader.activity = Activity::Running;
+        }
+        Ok((readers, gaps))
+    }
+
+    /// Like [`dismiss`](Self::dismiss), for several groups of [`plain_readers`](Self::plain_readers).
+    #[doc(hidden)]
+    pub async fn dismiss_all(&self, topic: &TopicName, groups: Vec<String>) -> Result<(), MigrationError> {
+        let shared = &self.shared.patient();
+        let inquiry = dismissal::searching(shared, topic).await?.only_groups(groups.clone());
+        inquiry.update_with(PlainGroup::dismiss).await?;
+        inquiry.update_share_groups(ShareGroup::dismiss).await?;
+        dismissal::dismiss_entries(shared, topic, groups).await
+    }
+
+    /// Returns those of a cluster's share groups and streams groups without offsets that may read any topic.
+    #[doc(hidden)]
+    pub async fn groups_of_unknown_topics(
+        &self,
+        cluster: &ClusterName,
+        names: BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, MigrationError> {
+        Ok(share_groups::without_applications(&self.shared, cluster, names).await?)
+    }
+
+    /// Returns the share groups that may not have read a copy. They are those that the topic has left behind,
+    /// and those of `listed`, the cluster's own, that no operator has dismissed.
+    #[doc(hidden)]
+    pub async fn share_claims(
+        &self,
+        topic: &TopicName,
+        cluster: &ClusterName,
+        listed: &BTreeSet<String>,
+    ) -> Result<BTreeSet<String>, MigrationError> {
+        let mut claims = listed.clone();
+        for share_groups::TrackedShare { group, .. } in
+            Inquiry::new(&self.shared, topic).share_groups().await?
+        {
+            let is_listed = claims.remove(&group.name);
+            if group.guards(cluster, is_listed) {
+                claims.insert(group.name);
+            }
+        }
+        Ok(claims)
     }
 }

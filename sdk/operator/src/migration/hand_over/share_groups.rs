@@ -16,7 +16,7 @@ use zms_core::{
 
 use super::{CONCURRENT_REQUESTS, inquiry::Inquiry, store, update::until_written};
 use crate::{
-    migration::{MigrationError, Migrator, inventory::GroupScan, shared::Shared},
+    migration::{MigrationError, inventory::GroupScan, shared::Shared},
     registry::port::RegistryError,
 };
 
@@ -130,7 +130,7 @@ impl GroupScan {
 
 /// Removes the Streams applications that a migration has found on `cluster`. They lose their offsets there
 /// when their topics are retired, but the registry knows their topics.
-async fn without_applications(
+pub(super) async fn without_applications(
     shared: &Shared,
     cluster: &ClusterName,
     names: BTreeSet<String>,
@@ -159,35 +159,4 @@ async fn without_applications(
     let topics = stream::iter(shared.registry.children(path::MIGRATIONS).await?.unwrap_or_default());
     let applications: Vec<_> = topics.map(applications_of).buffered(CONCURRENT_REQUESTS).try_concat().await?;
     Ok(names - &applications.into_iter().collect())
-}
-
-impl Migrator {
-    /// Returns those of a cluster's share groups and streams groups without offsets that may read any topic.
-    #[doc(hidden)]
-    pub async fn groups_of_unknown_topics(
-        &self,
-        cluster: &ClusterName,
-        names: BTreeSet<String>,
-    ) -> Result<BTreeSet<String>, MigrationError> {
-        Ok(without_applications(&self.shared, cluster, names).await?)
-    }
-
-    /// Returns the share groups that may not have read a copy. They are those that the topic has left behind,
-    /// and those of `listed`, the cluster's own, that no operator has dismissed.
-    #[doc(hidden)]
-    pub async fn share_claims(
-        &self,
-        topic: &TopicName,
-        cluster: &ClusterName,
-        listed: &BTreeSet<String>,
-    ) -> Result<BTreeSet<String>, MigrationError> {
-        let mut claims = listed.clone();
-        for TrackedShare { group, .. } in Inquiry::new(&self.shared, topic).share_groups().await? {
-            let is_listed = claims.remove(&group.name);
-            if group.guards(cluster, is_listed) {
-                claims.insert(group.name);
-            }
-        }
-        Ok(claims)
-    }
 }

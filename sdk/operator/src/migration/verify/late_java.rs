@@ -1,7 +1,6 @@
 //! Names the Java clients that may still use the source.
 
 use zms_core::{
-    metadata::name::TopicName,
     migration::{Check, registration::RegistrationName},
     zmsctl,
 };
@@ -10,26 +9,12 @@ use super::Migration;
 use crate::{
     admin::membership,
     migration::{
-        error::MigrationError,
         late_java::{JavaClient, left_behind},
-        migrator::Migrator,
         text::first_few,
     },
 };
 
 const NAME: &str = "java-clients";
-
-impl Migrator {
-    /// Finds the Java clients that may still use the source of the topic's last migration.
-    #[doc(hidden)]
-    pub async fn check_java_clients(&self, topic: &TopicName) -> Result<Vec<Check>, MigrationError> {
-        let state = self.reader().read(topic).await?;
-        Ok(match Migration::new(&self.shared, topic, &state) {
-            Some(migration) => checks(&migration).await,
-            None => Vec::new(),
-        })
-    }
-}
 
 /// The brokers do not show where a producer sends, so these are warnings.
 pub(super) async fn checks(migration: &Migration<'_>) -> Vec<Check> {

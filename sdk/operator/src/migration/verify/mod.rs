@@ -87,6 +87,16 @@ impl Migrator {
         })
     }
 
+    /// Finds the Java clients that may still use the source of the topic's last migration.
+    #[doc(hidden)]
+    pub async fn check_java_clients(&self, topic: &TopicName) -> Result<Vec<Check>, MigrationError> {
+        let state = self.reader().read(topic).await?;
+        Ok(match Migration::new(&self.shared, topic, &state) {
+            Some(migration) => late_java::checks(&migration).await,
+            None => Vec::new(),
+        })
+    }
+
     /// Verifies the result of a run.
     pub(super) async fn verified(
         &self,

@@ -1,4 +1,5 @@
-//! Inspects and removes a write fence outside a migration.
+//! Looks after the copies of a topic outside a migration: records which are ours, and inspects and removes
+//! their write fences.
 
 use zms_core::{
     metadata::{
@@ -6,15 +7,19 @@ use zms_core::{
         path,
     },
     migration::{
-        Blocker, BrokerAction, BrokerQuery, BrokerResponse, ConfigFence, ObservedState, Phase, Record, Write,
-        WriteOp, WriteState,
+        Blocker, BrokerAction, BrokerQuery, BrokerResponse, Check, ConfigFence, CopyNote, ObservedState,
+        Phase, Record, Write, WriteOp, WriteState,
     },
 };
 
-use super::{error::MigrationError, migrator::Migrator};
-use crate::registry::{
-    port::RegistryError,
-    write::{commit, is_current},
+use super::{error::MigrationError, groups::Binding, migrator::Migrator, preflight::TARGET_OWNER};
+use crate::{
+    consumer::DEAD_LETTER_PREFIX,
+    engine::FailureKind,
+    registry::{
+        port::RegistryError,
+        write::{commit, is_current},
+    },
 };
 
 /// The result of [`Migrator::reopen`].
@@ -31,6 +36,59 @@ pub enum ReopenOutcome {
 }
 
 impl Migrator {
+    /// Records that the topic on `cluster` is ours. On brokers without topic ids, the note also covers a
+    /// later topic of that name, until a retirement replaces it.
+    #[doc(hidden)]
+    pub async fn adopt(&self, topic: &TopicName, cluster: &ClusterName) -> Result<(), MigrationError> {
+        let name = topic.clone();
+        let id =
+            self.shared.clusters.inspect(cluster, move |brokers, timeout| brokers.topic_id(&name, timeout));
+        let id = match id.await {
+            Ok(id) => id,
+            Err(error) if error.kind == FailureKind::Unsuited => None,
+            Err(error) => {
+                let detail = format!("cannot read the id of the topic on {cluster}: {error}");
+                let check = Check::block(TARGET_OWNER, detail, "fix the cause, and run the command again");
+                return Err(MigrationError::Refused(vec![Blocker::Check(Box::new(check))]));
+            }
+        };
+        self.note_copy(topic, cluster, &CopyNote::Adopted(id)).await
+    }
+
+    /// Stores a note in the topic's record. Fails while a migration runs, whose coordinator owns the record.
+    #[doc(hidden)]
+    pub async fn note_copy(
+        &self,
+        topic: &TopicName,
+        cluster: &ClusterName,
+        note: &CopyNote,
+    ) -> Result<(), MigrationError> {
+        let registry = &self.shared.registry;
+        let path = path::migration(topic);
+        loop {
+            let stored = registry.read(&path).await?;
+            let mut record = stored
+                .as_ref()
+                .map_or(Ok(None), |stored| Record::parse(&path, &stored.data))?
+                .unwrap_or_default();
+            if record.copy_note(cluster).as_ref() == Some(note) {
+                return Ok(());
+            }
+            if record.is_running() {
+                let running = Blocker::AnotherMove { phase: record.phase.to_string(), id: record.id };
+                return Err(MigrationError::Refused(vec![running]));
+            }
+            record.set_copy_note(cluster, Some(note));
+            let written = match stored {
+                Some(stored) => registry.set(&path, record.encode(), stored.version).await.map(drop),
+                None => registry.create(&path, record.encode()).await,
+            };
+            if !matches!(written, Err(RegistryError::Conflict { .. } | RegistryError::Exists { .. })) {
+                return Ok(written?);
+            }
+        }
+    }
+
     /// Returns whether any part of a write fence is in place for an existing topic on `cluster`. Cancel safe.
     ///
     /// # Errors
@@ -76,6 +134,41 @@ impl Migrator {
                 Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// Reopens the copy that a finished migration has sealed, if it may hold dead letters.
+    ///
+    /// A seal rejects reads, so it would hide them. Such a copy needs no fence either, because `zmsctl dlq`
+    /// finds a late letter on any cluster.
+    pub(super) async fn unseal_dead_letters(&self, topic: &TopicName) -> Result<(), MigrationError> {
+        let record = self.record(topic).await?.map(|record| record.value);
+        let Some(record) = record.filter(|record| !record.is_running()) else { return Ok(()) };
+        for cluster in record.from.iter().chain(&record.to) {
+            let is_sealed = record.write_fence(cluster).is_some_and(|fence| fence.seal.is_some());
+            if !is_sealed || !self.is_dead_letter_topic(topic).await? {
+                continue;
+            }
+            let has_records = match self.shared.clusters.answer(topic, BrokerQuery::ends(cluster)).await {
+                BrokerResponse::Ends(ends) => ends.iter().any(|ends| ends.start < ends.high),
+                // The migration may have been finished without this cluster. A reader of the copy gets an
+                // error with the remedy.
+                _ => false,
+            };
+            if has_records {
+                self.reopen(topic, cluster).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn is_dead_letter_topic(&self, topic: &TopicName) -> Result<bool, MigrationError> {
+        let default_of = topic.as_str().strip_prefix(DEAD_LETTER_PREFIX);
+        Ok(self.shared.groups.read().await?.values().any(|binding| match binding {
+            Binding::To(group, _, linked) => {
+                linked.as_ref() == Some(topic) || default_of == Some(group.as_str())
+            }
+            Binding::Empty | Binding::Unreadable { .. } => false,
+        }))
     }
 
     /// Returns `None` if the record has changed since `state` was read.
