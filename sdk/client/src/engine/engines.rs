@@ -74,6 +74,13 @@ impl Engines {
         self
     }
 
+    /// Sets the files and variables that an entry may refer to, in place of those in `ZMS_SECRETS_ALLOW`.
+    #[must_use]
+    pub fn allow_secrets(mut self, allowed: Vec<String>) -> Self {
+        self.secrets.allowed = allowed;
+        self
+    }
+
     /// Lets the engines keep state in `registry`, as that of `RocketMQ` does with the layout of each topic.
     #[must_use]
     pub fn using(mut self, registry: &SharedRegistry) -> Self {

@@ -15,9 +15,9 @@ async fn a_changed_password_file_replaces_the_client() {
         meta.properties.insert("sasl.password".to_owned(), reference.clone());
     };
     deployment.admin().set_cluster(&cluster("a"), with_password).await.unwrap();
-    let mut engines = Engines::default()
-        .with_migration(zms_core::metadata::BrokerKind::Kafka, Arc::new(deployment.brokers.clone()));
-    engines.secrets.allowed = vec![file.path().display().to_string()];
+    let engines = Engines::default()
+        .with_migration(zms_core::metadata::BrokerKind::Kafka, Arc::new(deployment.brokers.clone()))
+        .allow_secrets(vec![file.path().display().to_string()]);
     let clusters = Clusters::new(deployment.registry.shared(), engines);
     let ask =
         async || clusters.ask(&topic("orders"), vec![BrokerQuery::Ends { cluster: cluster("a") }]).await;
