@@ -1,5 +1,5 @@
 //! Each command of `zmsctl`, and its web page, on real `ZooKeeper` and Kafka servers. The target `servers`
-//! tests their compatibility, and that they neither delete unhandled messages nor print secrets.
+//! tests their JSON keys, and that they neither delete unhandled messages nor print secrets.
 
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
