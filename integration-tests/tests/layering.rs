@@ -1,4 +1,4 @@
-//! Checks that imports in both libraries and in `zmsctl` point one way. Test code is exempt.
+//! Checks that imports in the libraries and in `zmsctl` point one way. Test code is exempt.
 
 use std::{
     fs,
@@ -28,12 +28,19 @@ struct Rules {
     without_crate: &'static [(&'static str, &'static str)],
 }
 
-const SDK: Rules = Rules {
+const OPERATOR: Rules = Rules {
+    layers: &[Layers { parent: "", children: "migration admin" }],
+    restricted: &[],
+    separate: &[],
+    without_crate: &[],
+};
+
+const CLIENT: Rules = Rules {
     layers: &[
         Layers {
             parent: "",
-            children: "spi status default_engines testing client migration admin telemetry consumer producer routing settings \
-                       kafka rocketmq engine registry trace config message util",
+            children: "status default_engines testing client telemetry consumer producer routing settings kafka \
+                       rocketmq engine registry trace config message util",
         },
         Layers {
             parent: "consumer",
@@ -42,12 +49,9 @@ const SDK: Rules = Rules {
         Layers { parent: "producer", children: "topics cutover pipeline clients buffer options status" },
     ],
     restricted: &[
-        // Services never run the operator's code.
-        ("migration", "testing"),
-        ("admin", "testing migration"),
-        ("kafka", "default_engines testing client migration"),
+        ("kafka", "default_engines testing client"),
         ("rocketmq", "default_engines"),
-        ("producer", "status testing client migration admin telemetry"),
+        ("producer", "status testing client telemetry"),
     ],
     separate: &[],
     without_crate: &[],
@@ -82,11 +86,18 @@ const ZMSCTL: Rules = Rules {
     without_crate: &[("ops", "clap")],
 };
 
+const CRATES: [(&str, Rules); 4] = [
+    ("sdk/operator/src/", OPERATOR),
+    ("sdk/client/src/", CLIENT),
+    ("sdk/core/src/", CORE),
+    ("zmsctl/src/", ZMSCTL),
+];
+
 #[test]
 fn the_architecture_page_lists_the_modules_in_order() {
     let page = include_str!("../../docs/design/architecture.md");
-    let map = page.split("```text\n").find(|block| block.starts_with("sdk/src/")).unwrap();
-    for (root, rules) in [("sdk/src/", SDK), ("sdk/core/src/", CORE), ("zmsctl/src/", ZMSCTL)] {
+    let map = page.split("```text\n").find(|block| block.starts_with(CRATES[0].0)).unwrap();
+    for (root, rules) in CRATES {
         let lines = map.lines().skip_while(|line| *line != root).skip(1);
         let mut listed: Vec<(&str, &str)> = Vec::new();
         let mut parent = "";
@@ -245,12 +256,9 @@ fn checker<'a>(rules: &'a Rules, source: &'a str) -> Checker<'a> {
 
 #[test]
 fn imports_point_one_way() {
-    let checkers = [
-        checker(&SDK, "../sdk/client/src"),
-        checker(&CORE, "../sdk/core/src"),
-        checker(&ZMSCTL, "../zmsctl/src"),
-    ];
-    let violations = checkers.map(|mut checker| {
+    let violations = CRATES.map(|(root, rules)| {
+        let source = format!("../{root}");
+        let mut checker = checker(&rules, &source);
         checker.visit_module_file();
         checker.violations
     });
@@ -265,7 +273,7 @@ fn every_form_of_upward_import_is_found() {
         fn run() { assert!(crate::Zms::is_open()); }
         #[cfg(test)] mod tests { use crate::testing::Sandbox; }
     } }";
-    let mut checker = checker(&SDK, "");
+    let mut checker = checker(&CLIENT, "");
     checker.visit_file(&syn::parse_file(code).unwrap());
     let expected = [
         "consumer::cutover::Driver",
