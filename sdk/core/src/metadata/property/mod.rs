@@ -204,19 +204,6 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     number.checked_mul(millis).map(Duration::from_millis)
 }
 
-/// Parses a size: `512B`, `16KiB`, `32MiB` or `1GiB`. A bare number is in bytes.
-pub fn parse_size(text: &str) -> Option<u64> {
-    let (number, unit) = number_and_unit(text)?;
-    let shift = match unit {
-        "" | "B" => 0,
-        "KiB" => 10,
-        "MiB" => 20,
-        "GiB" => 30,
-        _ => return None,
-    };
-    number.checked_mul(1 << shift)
-}
-
 fn number_and_unit(text: &str) -> Option<(u64, &str)> {
     let text = text.trim();
     let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len()));
@@ -447,18 +434,6 @@ mod tests {
         let mut all: Vec<&str> = lists.concat();
         all.sort_unstable();
         assert!(all.windows(2).all(|pair| pair[0] != pair[1]));
-    }
-
-    #[test]
-    fn sizes_have_binary_units() {
-        for (text, bytes) in
-            [("512", 512), ("512B", 512), ("16KiB", 16 << 10), (" 32 MiB ", 32 << 20), ("1GiB", 1 << 30)]
-        {
-            assert_eq!(parse_size(text), Some(bytes), "{text}");
-        }
-        for wrong in ["", "KiB", "-1", "1.5MiB", "32MB", "32mib", "99999999999999GiB"] {
-            assert_eq!(parse_size(wrong), None, "{wrong}");
-        }
     }
 
     #[test]
