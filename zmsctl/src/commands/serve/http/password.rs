@@ -124,6 +124,14 @@ fn split_at(bytes: &[u8], separator: u8) -> Option<(&[u8], &[u8])> {
 mod tests {
     use super::*;
 
+    #[test]
+    fn a_file_that_windows_powershell_has_written_is_read() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let bytes: Vec<u8> = "\u{feff}s3crét\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(&file, bytes).unwrap();
+        assert_eq!(read_file(file.path()).unwrap(), "s3crét");
+    }
+
     #[tokio::test(start_paused = true)]
     async fn guesses_at_a_short_password_are_slow_and_a_new_password_needs_no_restart() {
         let file = tempfile::NamedTempFile::new().unwrap();
