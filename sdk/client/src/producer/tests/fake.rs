@@ -175,6 +175,18 @@ impl FakeCluster {
         }
     }
 
+    /// Removes the queued records from all clients, and returns the block of each, for the test to report.
+    pub(super) fn take_blocks(&self) -> Vec<Arc<dyn RecordBlock>> {
+        let mut blocks = Vec::new();
+        for client in self.clients() {
+            while let Some(record) = client.next() {
+                client.outstanding.fetch_sub(1, Ordering::SeqCst);
+                blocks.push(record.block);
+            }
+        }
+        blocks
+    }
+
     pub(super) fn outstanding(&self) -> usize {
         self.clients().iter().map(|client| client.outstanding()).sum()
     }

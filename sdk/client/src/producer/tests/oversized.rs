@@ -7,7 +7,7 @@ use crate::engine::OversizedBatch;
 async fn they_are_resent_through_another_client_unless_a_later_record_has_overtaken_them() {
     let (fixture, producer) = orders_on_a().await;
     let mut sends = start_numbered(&fixture, &producer, 4).await;
-    let blocks = producer.topic.binding().unwrap().lease.client().recall_blocks(&|_| true);
+    let blocks = fixture.engine.cluster("a").take_blocks();
     for (partition, block) in [0, -1, 1].into_iter().zip(&blocks) {
         let outcome = Outcome::Returned(failure(FailureKind::Other, "too large"), Box::new(message("")));
         let batch = OversizedBatch { bytes: Some(2000), partition: Some(partition) };

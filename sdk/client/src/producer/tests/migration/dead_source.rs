@@ -61,6 +61,8 @@ async fn a_migration_forced_after_the_cutover_recalls_unacknowledged_messages() 
     fixture.engine().pump();
     assert_eq!([cluster_of(stuck).await, cluster_of(held).await], ["b", "b"]);
     assert_eq!(texts(&fixture.base), ["1", "2"]);
+    // A recalled block keeps its memory for as long as the source's client has it.
+    until(|| fixture.base.used_bytes() == 0).await;
     fixture.base.assert_everything_returned();
 }
 
@@ -85,6 +87,8 @@ async fn a_recalled_message_stays_in_doubt_if_the_target_fails_it() {
     fixture.cut_over(record_of("forced", "closing", 0), "b").await;
     let error = stuck.await.unwrap().unwrap_err();
     assert_eq!((error.outcome(), error.cluster().unwrap().as_str()), (SendOutcome::Unknown, "a"), "{error}");
+    // A recalled block keeps its memory for as long as the source's client has it.
+    fixture.engine().cluster("a").report_first(&timed_out);
     fixture.base.assert_everything_returned();
 }
 
