@@ -28,7 +28,8 @@ async fn a_missing_permission_fails_after_one_retry() {
 }
 
 fn lack_partition(fixture: &MigrationFixture, times: usize) {
-    let refusals = vec![failure(FailureKind::UnknownTopic, "partition 9 does not exist"); times];
+    let reason = format!("{}: partition 9 does not exist", crate::engine::EngineError::UNKNOWN_PARTITION);
+    let refusals = vec![failure(FailureKind::UnknownTopic, &reason); times];
     fixture.engine().cluster("a").refusals.lock().extend(refusals);
 }
 
