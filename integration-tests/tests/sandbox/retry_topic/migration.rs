@@ -113,8 +113,8 @@ async fn one_that_fails_its_checks_blocks_every_kind_of_start() {
     assert!(error.to_string().contains("dlq.billing must migrate with it"), "{error}");
 
     let source = "a".parse().unwrap();
-    let plans = sandbox.migrator().plan_drain(&source, &to_b()).await.unwrap();
-    assert_eq!(plans.iter().filter(|plan| !plan.survey.refusals.is_empty()).count(), 3);
+    let plans = sandbox.migrator().preflight_drain(&source, &to_b()).await.unwrap();
+    assert_eq!(plans.iter().filter(|(plan, _)| !plan.survey.refusals.is_empty()).count(), 3);
     let drain = sandbox.migrator().drain_cluster(&source, DrainOptions::new(to_b()));
     let ended = within("the drain ends", drain.end()).await.unwrap();
     assert!(ended.topics.iter().all(|it| matches!(it.state, TopicState::Failed(_))), "{ended:?}");
@@ -126,8 +126,8 @@ async fn a_drain_leaves_them_beside_a_blocked_parent_as_its_plan_says() {
     let (sandbox, _zms, _billing) = running().await;
     block(&sandbox, "orders").await;
     let source = "a".parse().unwrap();
-    let plans = sandbox.migrator().plan_drain(&source, &to_b()).await.unwrap();
-    assert_eq!(plans.iter().filter(|plan| !plan.survey.refusals.is_empty()).count(), 3);
+    let plans = sandbox.migrator().preflight_drain(&source, &to_b()).await.unwrap();
+    assert_eq!(plans.iter().filter(|(plan, _)| !plan.survey.refusals.is_empty()).count(), 3);
     let drain = sandbox.migrator().drain_cluster(&source, DrainOptions::new(to_b()));
     let ended = within("the drain ends", drain.end()).await.unwrap();
     assert!(ended.topics.iter().all(|it| matches!(it.state, TopicState::Failed(_))), "{ended:?}");

@@ -86,12 +86,6 @@ impl Gradient {
         whole(if self.window.is_probe { (self.limit / 2.0).max(self.min) } else { self.limit })
     }
 
-    /// Changes the bounds and clamps the limit to them.
-    pub fn set_bounds(&mut self, min: NonZeroU32, max: NonZeroU32) {
-        (self.min, self.max) = bounds(min, max);
-        self.limit = self.limit.clamp(self.min, self.max);
-    }
-
     /// Adds a sample. Returns the new limit if the sample ends a window and the limit changes.
     pub fn sample(&mut self, sample: Sample) -> Option<u32> {
         if sample.began < self.window.began {
@@ -362,18 +356,14 @@ mod tests {
             min in 1_u32..50,
             max in 1_u32..200,
             samples in prop::collection::vec((0_u64..10_000_000, 0_u64..u64::MAX / 4, 0_u32..300), 0..2000),
-            other in (1_u32..50, 1_u32..200),
         ) {
             let mut gradient = Gradient::new(number(min), number(max), Duration::ZERO);
             let mut now = 0;
             for (index, (step, latency, in_flight)) in samples.into_iter().enumerate() {
                 now += step;
-                if index == 1000 {
-                    gradient.set_bounds(number(other.0), number(other.1));
-                }
                 let (began, ended) = (Duration::from_nanos(now), Duration::from_nanos(now + (latency >> (index % 62))));
                 let changed = gradient.sample(Sample { began, ended, in_flight });
-                let (min, max) = if index < 1000 { (min, max.max(min)) } else { (other.0, other.1.max(other.0)) };
+                let max = max.max(min);
                 let limit = gradient.limit();
                 prop_assert!(limit >= min && limit <= max, "{limit} not within {min} to {max}");
                 prop_assert!(changed.is_none_or(|changed| changed == limit));

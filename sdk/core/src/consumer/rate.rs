@@ -95,17 +95,6 @@ impl Bucket {
         Ok(taken)
     }
 
-    /// Changes the rate. Accumulated permits are kept, up to the new burst size.
-    pub fn set_rate(&mut self, now: Duration, rate: Rate) {
-        self.refill(now);
-        let (old, new) = (self.rate.period_ns, rate.period_ns);
-        // Scale whole permits and the remainder separately to avoid overflow.
-        let (whole, rest) = (self.credit / old, self.credit % old);
-        let rest = rest.checked_mul(new).map_or(0, |product| product / old);
-        self.credit = whole.saturating_mul(new).saturating_add(rest).min(rate.capacity());
-        self.rate = rate;
-    }
-
     fn refill(&mut self, now: Duration) {
         let elapsed = now.saturating_sub(self.at).as_nanos();
         let gain = elapsed.saturating_mul(u128::from(self.rate.permits.get()));
@@ -196,27 +185,6 @@ mod tests {
                 prop_assert_eq!(taken as usize, singly);
             }
         }
-
-        #[test]
-        fn changing_the_rate_grants_no_extra_permits(
-            changes in prop::collection::vec((1_u32..9, 1_u64..40, 1_u32..6, prop::collection::vec(0_u64..20, 0..20)), 1..12),
-        ) {
-            let mut now = 0;
-            let mut bucket = Bucket::new(Rate::per(number(1), nanos(10)), Duration::ZERO);
-            // The bound is the largest burst plus what each rate added while it applied.
-            let (mut max, mut taken) = (1.0_f64, 0.0);
-            let mut brought = 0.0;
-            for (permits, period, burst, steps) in changes {
-                bucket.set_rate(nanos(now), Rate::per(number(permits), nanos(period)).burst(number(burst)));
-                max = max.max(f64::from(burst));
-                for step in steps {
-                    now += step;
-                    brought += f64::from(permits) / f64::from(u32::try_from(period).unwrap()) * f64::from(u32::try_from(step).unwrap());
-                    taken += if bucket.take(nanos(now)).is_ok() { 1.0 } else { 0.0 };
-                    prop_assert!(taken <= max + brought + 1e-6, "{taken} > {max} + {brought}");
-                }
-            }
-        }
     }
 
     #[test]
@@ -235,21 +203,6 @@ mod tests {
     }
 
     #[test]
-    fn a_new_rate_applies_immediately() {
-        let mut bucket = Bucket::new(Rate::per(number(1), Duration::from_secs(3600)), Duration::ZERO);
-        assert_eq!(bucket.take(Duration::ZERO), Ok(()));
-        assert_eq!(bucket.take(Duration::ZERO), Err(Duration::from_secs(3600)));
-        bucket.set_rate(Duration::from_mins(30), Rate::per_second(number(1)));
-        assert_eq!(
-            bucket.take(Duration::from_mins(30)),
-            Err(Duration::from_millis(500)),
-            "half was saved up"
-        );
-        bucket.set_rate(Duration::from_mins(30), Rate::per_second(number(1000)));
-        assert_eq!(bucket.take(Duration::from_mins(30)), Err(Duration::from_micros(500)));
-    }
-
-    #[test]
     fn a_clock_that_goes_back_changes_nothing() {
         let mut bucket = Bucket::new(Rate::per_second(number(1)), Duration::from_secs(10));
         assert_eq!(bucket.take(Duration::from_secs(9)), Ok(()));
@@ -263,9 +216,6 @@ mod tests {
         let mut bucket = Bucket::new(rate, Duration::ZERO);
         assert_eq!(bucket.take_up_to(Duration::ZERO, NonZeroU32::MAX), Ok(NonZeroU32::MAX));
         assert!(bucket.take(Duration::ZERO).is_err());
-        bucket.set_rate(Duration::MAX, Rate::per(number(1), Duration::ZERO));
         assert_eq!(bucket.take(Duration::MAX), Ok(()));
-        bucket.set_rate(Duration::MAX, rate);
-        let _ = bucket.take(Duration::MAX);
     }
 }

@@ -275,11 +275,6 @@ impl ProducerParticipant {
         record.from.as_ref().filter(|_| is_used && matches!(record.phase, Phase::Prepare | Phase::Fence))
     }
 
-    /// Returns the current route, or `None` before the first view.
-    pub fn current_route(&self) -> Option<ProducerRoute> {
-        self.view.as_ref().map(route_of)
-    }
-
     /// Returns the latest acknowledgement of any session, for status output.
     pub fn acknowledged(&self) -> Option<&Ack> {
         self.acked.as_ref().map(|acked| &acked.ack)

@@ -318,22 +318,11 @@ impl Migrator {
         drain::plan(self, &Selection::Targets(targets), options).await
     }
 
-    /// Returns the dry run of [`drain_cluster`](Self::drain_cluster), sorted by topic. Writes nothing. Cancel safe.
+    /// Returns the dry run of [`drain_cluster`](Self::drain_cluster) with each topic's checks, sorted by topic.
+    /// Writes nothing. Cancel safe.
     ///
     /// # Errors
     /// Fails if the cluster's topics cannot be listed, or the registry is unavailable.
-    pub async fn plan_drain(
-        &self,
-        from: &ClusterName,
-        each: &MigrationOptions,
-    ) -> Result<Vec<TopicPlan>, MigrationError> {
-        Ok(self.preflight_drain(from, each).await?.into_iter().map(|(plan, _)| plan).collect())
-    }
-
-    /// Like [`plan_drain`](Self::plan_drain), with the results of each topic's checks. Cancel safe.
-    ///
-    /// # Errors
-    /// The same as those of `plan_drain`.
     pub async fn preflight_drain(
         &self,
         from: &ClusterName,

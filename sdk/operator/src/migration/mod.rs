@@ -56,7 +56,7 @@
 //! | add partitions and keep the order per key | [`Migrator::grow`], [`Migrator::preflight_grow`] |
 //! | fail topics over automatically | [`Migrator::prepare_standbys`], [`Controller::start`] |
 //! | remove a write fence | [`Migrator::reopen`] |
-//! | migrate all topics of a cluster | [`Migrator::drain_cluster`], [`Migrator::plan_drain`] |
+//! | migrate all topics of a cluster | [`Migrator::drain_cluster`], [`Migrator::preflight_drain`] |
 //!
 //! `docs/migration.md` explains the phases, and what to do when a migration stalls.
 

@@ -38,7 +38,8 @@ async fn the_plan_of_a_drain_predicts_each_topic() {
     deployment.brokers.add(&cluster("b"), &topic("wide"), &[0]);
     deployment.registry.create("/zms/topic/odd", "{".into()).await.unwrap();
 
-    let plans = migrator.plan_drain(&cluster("a"), &to_b()).await.unwrap();
+    let checked = migrator.preflight_drain(&cluster("a"), &to_b()).await.unwrap();
+    let plans: Vec<_> = checked.into_iter().map(|(plan, _)| plan).collect();
     let names: Vec<_> = plans.iter().map(|plan| plan.topic.as_str()).collect();
     assert_eq!(names, ["back", "odd", "orders", "wide"]);
     let [back, odd, orders, wide] = &plans[..] else { panic!("{plans:?}") };
