@@ -39,7 +39,7 @@ fn a_topic_keeps_the_partitions_of_a_dead_broker_when_all_name_servers_are_repla
             operator.done(&["produce", name, "--partition", "0", "paid", "--count", "3"]);
             !stored_queues(first, name).is_null()
         });
-        assert_eq!(stored_queues(first, name), all, "clients of version 0.1.1 find the layout");
+        assert_eq!(stored_queues(first, name), all, "clients without the registry find the layout");
 
         first.erase().unwrap();
         second.erase().unwrap();

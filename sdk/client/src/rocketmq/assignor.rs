@@ -8,7 +8,8 @@ use crate::engine::client_id;
 
 /// Separates a client id from the random part that makes a member's id unique.
 const UNIQUE: &str = "@zms-";
-/// Follows the random part, if the member also divides the queues of a broker that has only slaves.
+/// Follows the random part. Without it, a member of release 0.1.5 would leave out the queues of a broker that has
+/// only slaves, and the members would disagree about their shares.
 const READS_SLAVES: char = 's';
 
 /// Returns a new member id. It names the topic, because the brokers list a group's members without their topics.
@@ -23,13 +24,6 @@ pub(super) fn member_id(client_id: &str, topic: &TopicName) -> String {
 pub(super) fn split(member: &str) -> (&str, Option<&str>) {
     let (own, topic) = client_id::split(member);
     own.rsplit_once(UNIQUE).filter(|_| topic.is_some()).map_or((member, None), |(own, _)| (own, topic))
-}
-
-/// Returns whether the group divides the queues of a broker that has only slaves. The Java client does, and
-/// version 0.1.1 does not.
-pub(super) fn reads_slaves(members: &BTreeSet<String>) -> bool {
-    members.iter().any(|member| split(member).1.is_none())
-        || members.iter().all(|member| client_id::split(member).0.ends_with(READS_SLAVES))
 }
 
 /// Returns whether SDK members consume another topic while the group has members of another client. Those count every
@@ -68,16 +62,6 @@ mod tests {
         assert_eq!(shares(&[0, 1, 2, 3, 4]), [vec![0, 1], vec![2, 3], vec![4]]);
         assert_eq!(shares(&[0, 1]), [vec![0], vec![1], vec![]]);
         assert!(share(&[0], &members, "d").is_empty());
-    }
-
-    #[test]
-    fn a_member_of_version_0_1_1_keeps_the_group_from_slaves_unless_java_reads_them() {
-        let mut members = BTreeSet::from([member_id("pod", &TopicName::new("orders").unwrap())]);
-        assert!(reads_slaves(&members));
-        members.insert("pod@zms-00000000000000ff+topic=orders".to_owned());
-        assert!(!reads_slaves(&members));
-        members.insert("10.0.0.1@7".to_owned());
-        assert!(reads_slaves(&members));
     }
 
     #[test]

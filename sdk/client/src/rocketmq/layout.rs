@@ -2,7 +2,7 @@
 //!
 //! A route lists only the brokers that are up, and a broker's queues can be added later, so neither gives
 //! stable numbers. The layout does, because it grows at its end. The registry holds it, and each name server
-//! has a copy for version 0.1.1 and for clients that cannot reach the registry.
+//! has a copy for clients that cannot reach the registry.
 
 use std::collections::BTreeMap;
 
@@ -109,7 +109,7 @@ impl Layout {
             .is_some_and(|count| queue.id < *count)
     }
 
-    /// Returns whether version 0.1.1 finds the same queues in both layouts.
+    /// Returns whether both layouts have the same queues, and the same writable ones.
     pub(super) fn agrees_with(&self, other: &Self) -> bool {
         self.queues == other.queues && self.writable == other.writable
     }

@@ -50,13 +50,8 @@ impl Cluster {
     }
 
     /// Returns the readable queues of a topic that has no layout, in the Java client's order.
-    pub(super) async fn live_queues(
-        &self,
-        topic: &str,
-        reads_slaves: bool,
-    ) -> Result<Vec<Queue>, EngineError> {
-        let mut listed = self.merge(self.listings(topic).await?);
-        listed.retain(|_, broker| reads_slaves || broker.appears_with_master());
+    pub(super) async fn live_queues(&self, topic: &str) -> Result<Vec<Queue>, EngineError> {
+        let listed = self.merge(self.listings(topic).await?);
         let of = |(broker, ListedBroker { counts, .. }): (String, ListedBroker)| {
             (0..counts.readable()).map(move |id| Queue { broker: broker.clone(), id })
         };
@@ -155,7 +150,7 @@ impl Cluster {
                 layout.resize(name, counts.total());
                 update_keyed(layout, name, broker);
             }
-            // Version 0.1.1 takes an acting master for a master, and would change any other value back.
+            // Release 0.1.5 takes an acting master for a master here, and would change any other value back.
             if broker.appears_with_master() || !layout.writable.contains_key(name) {
                 layout.writable.insert(name.clone(), counts.writable());
             }

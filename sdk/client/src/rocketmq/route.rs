@@ -67,13 +67,9 @@ impl Route {
     }
 
     /// Returns the partitions that a group divides, in the Java client's order. A seal does not start a rebalance.
-    pub(super) fn readable(&self, reads_slaves: bool) -> Vec<i32> {
+    pub(super) fn readable(&self) -> Vec<i32> {
         self.sorted(|queue| {
-            let counts = self
-                .listed
-                .get(&queue.broker)
-                .filter(|it| reads_slaves || it.appears_with_master())
-                .map(|it| it.counts);
+            let counts = self.listed.get(&queue.broker).map(|it| it.counts);
             counts.is_some_and(|counts| counts.is_sealed() || queue.id < counts.readable())
         })
     }

@@ -195,13 +195,6 @@ impl GroupMeta {
         document
     }
 
-    /// Returns `true` if the entry has the value `null`, or lacks a key for which ZMS's console would write it.
-    /// Clients of version 0.1.0 reject that value.
-    pub fn has_null_values(&self) -> bool {
-        let is_null = |key| self.document.java_value(key).is_none_or(|value| value == "null");
-        self.format() == Format::Properties && [BROADCAST, CONSUME_FROM, SUSPEND].iter().any(is_null)
-    }
-
     /// Returns likely mistakes in the node as it was read.
     pub fn warnings(&self) -> Vec<MetaWarning> {
         self.document.warnings(KEYS)

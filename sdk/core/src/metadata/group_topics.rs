@@ -1,7 +1,7 @@
 //! The topics of a group that has several, and the cluster from which it reads each.
 //!
-//! `topic` is a comma-separated list, which clients of version 0.1.0 reject and its coordinator recognises. A migration
-//! switches the group for one topic at a time, so `topicClusters` lists the topics that are not on `cluster`.
+//! `topic` is a comma-separated list. A migration switches the group for one topic at a time, so
+//! `topicClusters` lists the topics that are not on `cluster`.
 
 use std::collections::BTreeMap;
 

@@ -41,7 +41,7 @@ fn faults(name: &GroupName, group: &GroupMeta) -> Vec<Fault> {
     let mut faults = Vec::new();
     if let Some(topic) = &group.retry_topic {
         let mut add = |reason| faults.push(Fault { field: "retries", reason });
-        // Members of version 0.1.2 know only this name.
+        // The name tells which group a retry topic and its reader belong to.
         if !is_own_retry_topic(topic.as_str()) {
             add(format!("the retry topic of group {name} must be named retry.{name}, not {topic}"));
         }

@@ -36,7 +36,7 @@ pub enum BackupState {
     Missing,
     /// A tool that writes no backups has changed the settings.
     Outdated,
-    /// The console has erased settings. Clients of version 0.1.0 do not see them; later ones use the backup.
+    /// The console has erased settings. Clients take them from the backup.
     Erased,
     /// The backup belongs to an earlier entry of this name and is ignored.
     Orphaned,

@@ -106,7 +106,7 @@ impl MigrationOptions {
         self
     }
 
-    /// Accepts clients that do not support migrations: ZMS's Java clients and older SDKs. Their records are still
+    /// Accepts ZMS's Java clients, which take no part in migrations. Their records are still
     /// consumed, but possibly out of order. By default, such clients block all modes except strict and forced.
     #[must_use]
     pub fn accept_legacy(mut self) -> Self {

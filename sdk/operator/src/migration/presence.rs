@@ -102,7 +102,7 @@ impl fmt::Display for Subject<'_> {
     }
 }
 
-/// The processes of all subjects. Coordinators before version 0.1.5 have no node.
+/// The processes of all subjects.
 #[derive(Debug, Clone, Default)]
 pub struct Presences(BTreeMap<String, Vec<Presence>>);
 

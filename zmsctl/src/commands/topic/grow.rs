@@ -56,7 +56,7 @@ pub(crate) struct GrowArgs {
     /// for 0.6 s or twice their recent round trips, and lasts 10 s at most.
     #[arg(long, value_parser = parse_duration, value_name = "DURATION")]
     hold_limit: Option<Duration>,
-    /// Add the partitions even if Java clients, older SDKs or plain Kafka clients use the topic. They may send or handle
+    /// Add the partitions even if Java clients or plain Kafka clients use the topic. They may send or handle
     /// the messages of a key out of order.
     #[arg(long)]
     accept_unordered_clients: bool,

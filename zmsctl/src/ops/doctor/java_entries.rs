@@ -53,8 +53,6 @@ fn finding(subject: Subject, check: Check) -> Finding {
         ("console-access", _) => {
             Finding::note(subject, check.detail).means("edits in the console fail; zmsctl works")
         }
-        ("console-null", _) => Finding::note(subject, check.detail)
-            .means("newer clients are not affected; the fix can restart the group's Java members once"),
         (_, CheckStatus::Block) => Finding::error(subject, check.detail).means(
             "Java services fail or do not follow route changes; after the fix, restart those that missed one",
         ),

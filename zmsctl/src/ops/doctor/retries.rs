@@ -68,13 +68,9 @@ async fn waiting(
             "start a member that uses this SDK, because ZMS's Java consumers do not read a retry topic"
                 .to_owned()
         } else if group.entry.retry_topic.is_some() {
-            "restart a member; one of version 0.1.2 also needs the retry option, and older ones an upgrade"
-                .to_owned()
+            "restart a member".to_owned()
         } else {
-            format!(
-                "`{}`, then restart a member with version 0.1.3 or later",
-                Role::Retries.command(name, topic)
-            )
+            format!("`{}`, then restart a member", Role::Retries.command(name, topic))
         };
         let found = format!("has {count} in {topic}, which none of its members reads");
         return Ok(Some(

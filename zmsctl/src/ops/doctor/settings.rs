@@ -45,12 +45,18 @@ fn finding(entry: &UnsyncedEntry, snapshot: &RegistrySnapshot, may_have_console:
                     zmsctl!("cluster set {} --property security.protocol=PLAINTEXT", name)
                 ));
         }
-        BackupState::Erased if affects_security => Finding::error(subject, format!("the ZMS console erased {keys}"))
-            .means("clients of version 0.1.0 no longer see these settings and use plaintext; later versions use the backup"),
+        BackupState::Erased if affects_security => {
+            Finding::error(subject, format!("the ZMS console erased {keys}")).means(
+                "the cluster's security depends on the backup, from which clients now take these settings",
+            )
+        }
         BackupState::Erased => Finding::warning(subject, format!("the ZMS console erased {keys}"))
-            .means("clients of version 0.1.0 no longer see these settings; later versions use the backup"),
-        BackupState::Orphaned => Finding::warning(subject, format!("an earlier entry of this name had {keys}"))
-            .means("these settings no longer apply; set them again if they should, or discard their backup"),
+            .means("clients now take these settings from the backup"),
+        BackupState::Orphaned => {
+            Finding::warning(subject, format!("an earlier entry of this name had {keys}")).means(
+                "these settings no longer apply; set them again if they should, or discard their backup",
+            )
+        }
         BackupState::Unreadable(reason) => Finding::warning(subject, reason)
             .means("clients would refuse the entry after a rewrite by the ZMS console"),
         BackupState::Outdated => at_risk(subject, format!("has an outdated backup of {keys}"))

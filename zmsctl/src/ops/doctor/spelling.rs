@@ -24,13 +24,11 @@ pub(super) fn check(snapshot: &RegistrySnapshot) -> Vec<Finding> {
 fn finding(kind: &str, name: &str, warning: &MetaWarning) -> Finding {
     let finding = Finding::warning(Subject::new(kind, &name), warning.to_string());
     match warning {
-        MetaWarning::ByteOrderMark => finding
-            .means(
-                "Java clients and version 0.1.0 of this SDK ignore the first key, or cannot read the entry",
-            )
-            .action(format!(
+        MetaWarning::ByteOrderMark => {
+            finding.means("Java clients ignore the first key, or cannot read the entry").action(format!(
                 "save the node without the mark; any change with `zmsctl {kind} set` removes it too"
-            )),
+            ))
+        }
         MetaWarning::InvalidUtf8 => finding
             .means("clients of this SDK read the invalid bytes as U+FFFD")
             .action("write characters outside ASCII as \\uXXXX escapes, which Java clients read too"),

@@ -49,8 +49,7 @@ fn migration(topic: &TopicName, record: &Record, coordinators: &Coordinators) ->
         "the topic is on its new cluster; unread messages on the old one wait until it is back, and a controller \
          or a command then ends the migration"
     } else if coordinators.is_empty() {
-        "it does not advance, unless a zmsctl before 0.1.5 runs it; until it ends, groups may not receive new \
-         messages"
+        "it does not advance; until it ends, groups may not receive new messages"
     } else {
         "until it ends, groups may not receive new messages"
     };

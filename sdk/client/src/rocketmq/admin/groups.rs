@@ -42,8 +42,7 @@ impl Members {
     /// Describes the members that consume `topic`. Brokers do not report assignments, so these are the computed shares.
     pub(super) fn of_topic(&self, topic: &str, route: &Route) -> Vec<GroupMember> {
         let ids: BTreeSet<String> = self.hosts.keys().cloned().collect();
-        let (readable, sharing) =
-            (route.readable(assignor::reads_slaves(&ids)), assignor::members_of(&ids, topic));
+        let (readable, sharing) = (route.readable(), assignor::members_of(&ids, topic));
         let is_announced =
             self.has_unknown_topics || self.topics.iter().any(|announced| names::decode(announced) == topic);
         let members =

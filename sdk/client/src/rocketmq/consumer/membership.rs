@@ -123,7 +123,7 @@ impl Member {
         let (broker, members) = self.join(&route).await?;
         let name = self.shared.topic_name.clone();
         let (id, topic) = (self.shared.member_id.as_str(), name.as_str());
-        let readable = route.readable(assignor::reads_slaves(&members));
+        let readable = route.readable();
         let own = assignor::share(&readable, &assignor::members_of(&members, topic), id);
         let mut share: Share =
             own.iter().filter_map(|it| Some((*it, self.shared.queue(&route, *it)?))).collect();
@@ -225,7 +225,7 @@ impl Member {
     /// a record is left out, so that a group without Java consumers sees only its topic's partitions.
     async fn retry_share(&self, route: &Route, members: &BTreeSet<String>) -> Result<Share, EngineError> {
         let Shared { cluster, retry_topic: topic, member_id, .. } = &*self.shared;
-        let queues = cluster.live_queues(topic, assignor::reads_slaves(members)).await?;
+        let queues = cluster.live_queues(topic).await?;
         let members: Vec<_> = members.iter().map(String::as_str).collect();
         let mut share = Share::new();
         for queue in assignor::share(&queues, &members, member_id) {

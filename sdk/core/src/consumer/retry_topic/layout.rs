@@ -20,7 +20,7 @@ const TOLERANCE_MS: u64 = 1000;
 /// The use of a retry topic's partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Layout {
-    /// The topic's partition count. With too few, retries wait until they are due, as in version 0.1.2.
+    /// The topic's partition count. With too few, retries wait until they are due.
     pub partitions: usize,
 }
 

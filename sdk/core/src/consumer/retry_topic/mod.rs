@@ -18,7 +18,7 @@ const PREFIX: &str = "retry.";
 /// The header with the time of a retry's next attempt, as decimal milliseconds since the Unix epoch.
 pub const DUE_HEADER: &str = "__zms.retry.due";
 
-/// The longest delay of each partition in version 0.1.2, in seconds.
+/// The longest delay of each partition, in seconds, where a topic has too few partitions for a [`Layout`].
 const DELAYS: [u64; 18] =
     [1, 5, 10, 30, 60, 120, 180, 240, 300, 360, 420, 480, 540, 600, 1200, 1800, 3600, 7200];
 
@@ -37,8 +37,8 @@ pub fn names_for(group: &GroupName) -> Result<(TopicName, GroupName), NameError>
     Ok((TopicName::new(&name)?, GroupName::new(&name)?))
 }
 
-/// Returns the partition in which version 0.1.2 stores a retry that is due after `delay`.
-pub fn partition_for(delay: Duration) -> i32 {
+/// Returns the partition for a retry that is due after `delay`, by [`DELAYS`].
+fn partition_for(delay: Duration) -> i32 {
     DELAYS[..PARTITIONS - 1].iter().map(|seconds| i32::from(delay > Duration::from_secs(*seconds))).sum()
 }
 

@@ -35,7 +35,6 @@ struct JavaSubscription {
     topic: TopicName,
     broadcast: bool,
     consume_from: ConsumeFrom,
-    has_null_values: bool,
 }
 
 impl JavaRoute {
@@ -51,7 +50,6 @@ impl JavaRoute {
             topic: meta.topic.clone(),
             broadcast: meta.broadcast,
             consume_from: meta.consume_from,
-            has_null_values: meta.has_null_values(),
         });
         Self {
             entry: EntryName::Group(name.clone()),
@@ -84,7 +82,7 @@ impl JavaRoute {
 impl Admin {
     /// Returns the problems that ZMS's Java clients and console have with an entry. Each remedy is a command line.
     ///
-    /// The checks are named `java-format`, `java-access`, `console-access` and `console-null`. The status is
+    /// The checks are named `java-format`, `java-access` and `console-access`. The status is
     /// [`CheckStatus::Block`] where there are signs of Java clients. A registry with only JSON entries has no problems.
     ///
     /// # Errors
@@ -118,11 +116,6 @@ impl Admin {
         {
             let detail = format!("ZMS's Java clients cannot use {name}, because RocketMQ forbids the dot");
             checks.push(Check::warn(FORMAT, detail, entry.command("convert").fixed("--format json")));
-        }
-        if route.subscription.is_some_and(|it| it.has_null_values) {
-            let detail = "broadcast, consumeFrom or suspend has no value; ZMS's console writes that as null, which \
-                          clients of version 0.1.0 reject";
-            checks.push(Check::warn("console-null", detail, convert_command(entry)));
         }
         checks.extend(self.check_client_access(entry, has_java).await?);
         checks.extend(self.check_console_access(entry).await?);

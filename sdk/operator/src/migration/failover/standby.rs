@@ -244,8 +244,7 @@ impl Migrator {
     async fn silent_producers(&self, topic: &TopicName) -> Result<Option<Check>, MigrationError> {
         let (reports, _) = clients::producer_reports(&self.shared, topic, None).await?;
         let detail = "none of the registered producers reports on its cluster, so no outage can be confirmed";
-        let remedy =
-            "run a producer with this version of the SDK; Java clients and version 0.1.0 do not report";
+        let remedy = "run a producer that uses this SDK; Java clients do not report";
         Ok((!reports.is_empty() && reports.iter().all(|report| report.probe.is_none()))
             .then(|| Check::warn(NAME, detail, remedy)))
     }

@@ -177,7 +177,7 @@ fn incomplete(members: &[Member]) -> Vec<String> {
         let count = plural(names.len() as u64, "instance");
         (!names.is_empty()).then(|| format!("the health of {count} is {text}: {}", first_few(&names)))
     };
-    let silent = "unknown, as with ZMS's client, an SDK before 0.1.5 or a member that has just started";
+    let silent = "unknown, as with ZMS's client or a member that has just started";
     let cut = "too long to be shown in full";
     let is_cut = |member: &Member| member.health.as_ref().is_some_and(|health| health.is_partial);
     warning(|member| member.health.is_none(), silent).into_iter().chain(warning(is_cut, cut)).collect()
