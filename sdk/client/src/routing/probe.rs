@@ -1,4 +1,4 @@
-//! Exposes the router to tests that run it against a real registry. Not part of the public API.
+//! Exposes the router to the tests of other crates.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
@@ -61,6 +61,11 @@ impl Probe {
     /// Returns the number of reconnections.
     pub fn reconnects(&self) -> u64 {
         self.router.inspect().counters.reconnects
+    }
+
+    /// Returns whether the router keeps the security settings that a cluster's entry has lost.
+    pub fn refuses_downgrade(&self) -> bool {
+        !self.router.refused_downgrades().is_empty()
     }
 
     /// Removes all registrations and writes the snapshot.

@@ -27,6 +27,8 @@
 
 mod client;
 mod cluster;
+#[cfg(test)]
+mod console_tests;
 mod entry_name;
 mod error;
 mod format;

@@ -1,7 +1,6 @@
 //! Router tests against the in-memory registry, with injected faults.
 
 mod adopting;
-mod console;
 mod migration;
 mod offline;
 mod outage;
