@@ -63,6 +63,14 @@ impl EngineError {
     pub(crate) const UNKNOWN_PARTITION: &str = "UnknownPartition";
     pub(crate) const ASSIGNOR_MISMATCH: &str = "InconsistentGroupProtocol";
 
+    /// The name of Kafka's error code. On every engine, the reason of such an error has it after the topic.
+    pub(crate) const DUPLICATE_TOPIC: &str = "TopicAlreadyExists";
+
+    /// Returns whether a topic could not be created because it exists.
+    pub fn is_duplicate_topic(&self) -> bool {
+        self.reason.split(": ").any(|part| part.starts_with(Self::DUPLICATE_TOPIC))
+    }
+
     pub(crate) fn no_delay_levels() -> Self {
         let reason =
             "the message has a delay level or a delivery time, and these brokers cannot delay messages"

@@ -64,10 +64,9 @@ fn create_new(
         return Err(exists(&format!(", with {}", plural(found.partitions, "partition"))));
     }
     // Another command may have created it since.
-    let is_duplicate = |error: &EngineError| error.reason.contains("already exists");
     client
         .create_topic(topic, timeout)
-        .map_err(|error| if is_duplicate(&error) { exists("") } else { failed(error) })
+        .map_err(|error| if error.is_duplicate_topic() { exists("") } else { failed(error) })
 }
 
 /// Waits until the brokers report a topic that was just created. Blocking.

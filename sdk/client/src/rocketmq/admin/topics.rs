@@ -76,7 +76,8 @@ impl RocketMqAdmin {
             if let Some(route) = route.filter(|route| route.listed.is_empty()) {
                 self.cluster.brokers_of(&route).await?;
             }
-            return Err(failure(FailureKind::Rejected, format!("topic {} already exists", new.topic)));
+            let reason = format!("topic {}: {}: it already exists", new.topic, EngineError::DUPLICATE_TOPIC);
+            return Err(failure(FailureKind::Rejected, reason));
         }
         let (config, mut expected) = (TopicConfig::default(), BTreeMap::new());
         for (broker, count) in brokers.iter().zip(queues.values()) {
