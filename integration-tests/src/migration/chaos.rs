@@ -203,7 +203,7 @@ impl ChaosRun {
             // The abort came too late.
             *process = self.workload.start(&format!("resume-{number}"), RESUME).await;
         }
-        self.workload.record().await.and_then(|record| record.past.last().map(|past| past.outcome))
+        self.workload.record().await.and_then(|record| record.topic.past.last().map(|past| past.outcome))
     }
 
     async fn finish(self, outcome: Option<PastOutcome>) -> ChaosReport {

@@ -84,7 +84,7 @@ pub async fn migrate_fleet(
             }
         }
         let record = fleet.workload.record().await.unwrap();
-        let outcome = record.past.last().map(|past| past.outcome);
+        let outcome = record.topic.past.last().map(|past| past.outcome);
         assert_eq!((record.phase, outcome), (Phase::Idle, Some(PastOutcome::Moved)), "migration {number}");
         fleet.workload.until_handled(rate, to).await;
     }

@@ -48,7 +48,7 @@ pub async fn migrate_back_and_forth(
         let role = Role::Coordinate(MigrationTask::ordered(to));
         wait_for_exit(workload.start(&format!("migration-{number}"), role).await).await;
         let record = workload.record().await.expect("a migration leaves its record");
-        let outcome = record.past.last().map(|past| past.outcome);
+        let outcome = record.topic.past.last().map(|past| past.outcome);
         assert_eq!((record.phase, outcome), (Phase::Idle, Some(PastOutcome::Moved)), "migration {number}");
         workload.until_handled(warm_up, to).await;
     }

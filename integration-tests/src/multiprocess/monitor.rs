@@ -76,7 +76,7 @@ async fn poll_phases(
         let found = registry.read(&path).await.ok().flatten();
         let record = found.and_then(|node| Record::parse(&path, &node.data).ok().flatten());
         // A record also exists before the first migration.
-        let record = record.filter(|record| record.is_running() || !record.past.is_empty());
+        let record = record.filter(|record| record.is_running() || !record.topic.past.is_empty());
         let state = record.map(|record| (record.phase, record.round, record.id));
         if let Some((phase, round, _)) = state.as_ref().filter(|_| state != last) {
             journal.append(&Entry::Entered { at: now(), phase: phase.to_string(), round: *round });

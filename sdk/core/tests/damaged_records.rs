@@ -69,7 +69,7 @@ fn the_highest_round_is_followed_by_another() {
 #[test]
 fn a_copy_with_the_highest_epoch_can_be_taken_over() {
     let record = next_record(Task::Resume, &json!({ "copy": { "id": "m", "epoch": u64::MAX } }));
-    assert_eq!(record.history_copy().unwrap().epoch, 0);
+    assert_eq!(record.history_copy.unwrap().epoch, 0);
 }
 
 #[test]

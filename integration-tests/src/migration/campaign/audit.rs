@@ -330,7 +330,7 @@ impl TopicAudit {
                 change.span.ended = now();
                 let is_moved =
                     |past: &FinishedMigration| past.id == change.id && past.outcome == PastOutcome::Moved;
-                site.count(&match (record.past.iter().any(is_moved), &change.mode) {
+                site.count(&match (record.topic.past.iter().any(is_moved), &change.mode) {
                     (false, _) => "aborted migration".to_owned(),
                     (true, Mode::Forced) => "failover".to_owned(),
                     (true, _) if is_of_controller(record) => "failback".to_owned(),

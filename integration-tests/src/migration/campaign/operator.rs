@@ -40,7 +40,7 @@ pub(super) struct Operator<'a> {
 impl Operator<'_> {
     /// Runs operations until the faults end, starting with the one at `first` in the cycle.
     pub(super) fn run(mut self, first: usize) {
-        let cycle = [Mode::Ordered, Mode::grow(), Mode::Strict, Mode::Ordered, Mode::Fast];
+        let cycle = [Mode::Ordered, Mode::Grow, Mode::Strict, Mode::Ordered, Mode::Fast];
         let mut pause = between(&mut self.random, 0..10);
         for mode in cycle.iter().cycle().skip(first) {
             if !self.clock.sleep(pause) {
@@ -116,7 +116,7 @@ impl Operator<'_> {
             changes.push(Change {
                 topic: self.name().to_owned(),
                 id: String::new(),
-                mode: Mode::grow(),
+                mode: Mode::Grow,
                 from: CLUSTERS[home].to_owned(),
                 span: Span { began: now(), ended: OPEN },
                 cutover: OPEN,

@@ -245,7 +245,7 @@ impl RouteReader<'_> {
 
     /// Reads only the migration record of a topic.
     async fn migration(&mut self, topic: &TopicName) -> Result<Option<ActiveMigration>, ReadAbort> {
-        let record = self.parsed(&path::migration(topic), Record::parse).await?;
+        let record = self.parsed(&path::migration(topic), Record::parse_for_client).await?;
         let bare = |record| ActiveMigration {
             record,
             marks: None,

@@ -3,10 +3,7 @@
 use std::ops::Range;
 
 use super::{Phase, Record, Safeguard, without};
-use crate::metadata::{
-    json_tree::{Value, object},
-    name::ClusterName,
-};
+use crate::metadata::name::ClusterName;
 
 /// The offsets that divide a topic's records into those partitioned by the old count and those partitioned by the new one.
 ///
@@ -49,26 +46,6 @@ impl Barrier {
         let end = *self.offsets.get(partition)?;
         let start = next.unwrap_or(0).max(log.map_or(0, |log| log.start));
         (start < end && log.is_none_or(|log| log.end >= end)).then_some(start..end)
-    }
-
-    pub(super) fn to_value(&self) -> Value {
-        object!({
-            "id": self.id.as_str(),
-            "cluster": self.cluster.as_str(),
-            "offsets": self.offsets.clone(),
-            "partitions": self.partitions as u64,
-            "at": self.ended_at_ms,
-        })
-    }
-
-    pub(super) fn read(value: &Value) -> Option<Self> {
-        Some(Self {
-            id: value.get("id")?.as_str()?.to_owned(),
-            cluster: ClusterName::new(value.get("cluster")?.as_str()?).ok()?,
-            offsets: value.get("offsets")?.as_array()?.iter().map(Value::as_i64).collect::<Option<_>>()?,
-            partitions: value.get("partitions")?.as_u64()?.try_into().ok()?,
-            ended_at_ms: value.get("at")?.as_u64()?,
-        })
     }
 }
 
@@ -145,7 +122,7 @@ mod tests {
     fn barriers_apply_one_at_a_time_and_only_on_their_cluster() {
         let mut record = Record::default();
         let all = [barrier("g1", &[3]), barrier("g2", &[7, 2])];
-        record.set_barriers(&all);
+        record.topic.barriers = all.to_vec();
         let record = Record::parse("/", &record.encode()).unwrap();
         let limits = |barriers: &ConsumerBarriers| [0, 1, 2].map(|partition| barriers.limit(partition));
 

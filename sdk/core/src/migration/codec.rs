@@ -19,7 +19,7 @@ impl OtherFields {
         Self((!others.is_empty()).then(|| Value::Object(others).to_string().into()))
     }
 
-    /// Returns a field that was added after format version 1. Such fields are kept here, where older versions preserve them.
+    /// Returns one of the notes that a group record keeps for the verification of a migration.
     pub(super) fn get(&self, name: &str) -> Option<Value> {
         self.fields().get(name).cloned()
     }
@@ -71,8 +71,12 @@ impl NodeWriter {
         }
     }
 
-    pub(super) fn finish(mut self, others: &OtherFields) -> Bytes {
-        for (name, value) in others.fields() {
+    pub(super) fn finish(self, others: &OtherFields) -> Bytes {
+        self.finish_with(others.fields())
+    }
+
+    pub(super) fn finish_with(mut self, others: Map) -> Bytes {
+        for (name, value) in others {
             self.0.entry(name).or_insert(value);
         }
         Value::Object(self.0).to_string().into()

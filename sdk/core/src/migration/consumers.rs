@@ -66,3 +66,28 @@ impl GroupRecord {
         self.others.set(RESUME_AT, Some(offsets.into()));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// No recorded migration needed these fields, so they are spelled as in the source of release 0.1.1.
+    #[test]
+    fn the_rare_fields_of_a_group_record_keep_their_format() {
+        let parse = |data: &Value| GroupRecord::parse("/", data.to_string().as_bytes()).unwrap().unwrap();
+        let mut data = json!({
+            "schema": 1, "id": "m", "kind": "java", "startAt": [0, 0], "fromAt": [1, null], "state": "moved",
+        });
+        let mut written = parse(&data);
+        written.set_awaited_java_consumers(2);
+        written.set_resume_offsets(vec![3, 5]);
+
+        data["awaitedJava"] = json!(2);
+        data["resumeAt"] = json!([3, 5]);
+        assert_eq!(serde_json::from_slice::<Value>(&written.encode()).unwrap(), data);
+        assert_eq!(parse(&data).awaited_java_consumers(), 2);
+        assert_eq!(parse(&data).resume_offsets(), [3, 5]);
+    }
+}

@@ -7,13 +7,9 @@
 
 use std::{num::NonZeroU64, time::Duration};
 
-use super::{GroupRecord, Record, StartRule};
-use crate::metadata::{
-    json_tree::{Value, object},
-    name::{GroupName, TopicName},
-};
+use super::{GroupRecord, StartRule};
+use crate::metadata::name::{GroupName, TopicName};
 
-const FIELD: &str = "copy";
 /// Appended to the migration id in a [`GroupRecord`] without start offsets.
 const PENDING_SUFFIX: &str = "/pending";
 const PENDING_OFFSET: i64 = -1;
@@ -54,7 +50,7 @@ pub enum CopyOrder {
     /// Fence all other copiers without contacting the source. Report [`CopyOutcome::Fenced`] even if that fails.
     Fence,
     /// Copy records in one transaction, which may end early. After writing the records and before committing them, read
-    /// the migration record and check [`Record::allows_copier_of`].
+    /// the migration record and check [`Record::allows_copier_of`](super::Record::allows_copier_of).
     Copy {
         /// The source offset to reach in each partition.
         until: Vec<i64>,
@@ -111,39 +107,6 @@ pub enum CopyError {
     Invalid(String),
 }
 
-impl Record {
-    /// Returns the state of the history copy, or `None` if this migration copies no history.
-    pub fn history_copy(&self) -> Option<HistoryCopy> {
-        let copy = self.others.get(FIELD)?;
-        let number = |name| copy.get(name).and_then(Value::as_u64).unwrap_or_default();
-        (copy.get("id")?.as_str()? == self.id).then(|| HistoryCopy {
-            epoch: number("epoch"),
-            rate: NonZeroU64::new(number("rate")),
-            is_abandoned: copy.get("abandoned").and_then(Value::as_bool).unwrap_or_default(),
-        })
-    }
-
-    /// Returns `true` if a copier that received its order under the record `ordered` may still commit.
-    pub fn allows_copier_of(&self, ordered: &Self) -> bool {
-        self.is_copying() && self.id == ordered.id && self.history_copy() == ordered.history_copy()
-    }
-
-    /// Returns `true` while history is being copied, which is also while the start offsets are unknown.
-    pub fn is_copying(&self) -> bool {
-        self.phase.is_before_the_flip() && self.history_copy().is_some_and(|copy| !copy.is_abandoned)
-    }
-
-    pub(super) fn with_history_copy(mut self, copy: Option<HistoryCopy>) -> Self {
-        let encode = |copy: HistoryCopy| {
-            let rate = copy.rate.map(NonZeroU64::get);
-            object!({ "id": self.id.as_str(), "epoch": copy.epoch, "rate": rate, "abandoned": copy.is_abandoned })
-        };
-        let value = copy.map(encode);
-        self.others.set(FIELD, value);
-        self
-    }
-}
-
 impl GroupRecord {
     /// Returns `true` if this record belongs to migration `id`, with or without start offsets.
     pub fn belongs_to(&self, id: &str) -> bool {
@@ -164,19 +127,5 @@ impl StartRule {
     /// chooses nor commits an offset there.
     pub fn is_pending(&self) -> bool {
         self.start_at == [PENDING_OFFSET]
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_state_survives_encoding_and_does_not_apply_to_the_next_migration() {
-        let copy = HistoryCopy { epoch: 3, rate: NonZeroU64::new(1024), is_abandoned: true };
-        let record = Record { id: "m1".to_owned(), ..Record::default() }.with_history_copy(Some(copy));
-        let parsed = Record::parse("/", &record.encode()).unwrap().unwrap();
-        assert_eq!(parsed.history_copy(), Some(copy));
-        assert_eq!(Record { id: "m2".to_owned(), ..parsed }.history_copy(), None);
     }
 }

@@ -3,26 +3,8 @@
 //! A Java client reads its entry, opens its broker client, and only then sets its watch and registers. It
 //! does not read the entry again until the entry is written. A client that is up to date ignores equal data.
 
-use super::{
-    GroupState, ObservedState, Phase, Record, Safeguard, Write, WriteOp, without, write_fence::FencePlan,
-};
+use super::{GroupState, ObservedState, Safeguard, Write, WriteOp, without};
 use crate::metadata::{ChangeId, Format, name::TopicName, path};
-
-impl Record {
-    /// Returns whether a migration is running, and has switched the topic's producers to its target.
-    pub fn is_after_cutover(&self) -> bool {
-        match self.phase {
-            Phase::Settle | Phase::Drain => true,
-            Phase::Closing => self.tail == self.from,
-            _ => false,
-        }
-    }
-
-    /// Returns the cutover's place in the registry's order, if a coordinator has stored it.
-    pub fn cutover_change(&self) -> Option<ChangeId> {
-        self.fence_plan()?.cutover
-    }
-}
 
 impl ObservedState {
     /// Returns whether Java clients can read the entry of the topic or of one of its groups.
@@ -55,8 +37,7 @@ impl ObservedState {
             // Until now, the entry's last change has told the coordinator which producers have followed.
             if record.is_running() && record.cutover_change().is_none() {
                 let mut record = record.clone();
-                let plan = record.fence_plan().unwrap_or_default();
-                record.set_fence_plan(&FencePlan { cutover: Some(cutover), ..plan });
+                record.fence_plan.get_or_insert_default().cutover = Some(cutover);
                 of_record = WriteOp::Set {
                     path: path::migration(topic),
                     data: record.encode(),

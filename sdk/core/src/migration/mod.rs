@@ -36,16 +36,12 @@
 //!
 //! An unknown schema or phase parses as [`Phase::Unknown`], and clients hold their traffic rather than guess.
 
-mod accepted_risks;
 mod ack;
 mod acked_ranges;
-mod attempts;
 mod barrier;
 mod cause;
 mod check;
 mod codec;
-#[cfg(test)]
-mod compatibility;
 mod consumers;
 mod coordinator;
 mod copy;
@@ -53,22 +49,18 @@ mod cutover_offsets;
 mod deletion_lock;
 pub mod failover;
 mod group_record;
-mod growth;
 pub mod hand_over;
 mod late_java;
 mod member;
 #[cfg(test)]
 #[cfg(not(loom))]
 mod model;
-mod origins;
-mod ownership;
 mod phase;
 mod producer;
 mod record;
 pub mod registration;
 mod remedy;
 pub mod restore;
-mod rollback;
 mod view;
 mod write;
 mod write_fence;
@@ -92,22 +84,24 @@ pub use coordinator::{
 };
 pub use coordinator::{ClosingWaits, TimerReason};
 pub use deletion_lock::DeletionLock;
-pub use growth::{GrowRequest, Growth};
 pub use remedy::{JointMigration, Remedy};
 
 pub use copy::{CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy};
 pub use member::{ConsumerParticipant, MemberEffect, Membership, Watch};
-pub use ownership::{CopyFacts, CopyNote, Owner};
 pub use phase::{Mode, Phase};
 pub use producer::{ProducerEffect, ProducerParticipant};
-pub use record::{ClosedCluster, FinishedMigration, PastOutcome, Record};
+pub use record::{
+    Attempts, ClosedCluster, CopyFacts, CopyNote, FinishedMigration, GrowRequest, Growth, Origin, Owner,
+    PastOutcome, Record, Rollback, RollbackMark, StoredFields, Terms, TopicState,
+};
 pub use view::{
     ActiveMigration, ClusterPlacement, GroupView, Placement, ProducerRoute, TopicView, member_plan,
     producer_route,
 };
 pub use write::{Versioned, Write, WriteOp, Written};
 pub use write_fence::{
-    AclFence, ConfigFence, FenceKind, FenceSupport, PendingDeliveries, SealFence, WriteFence, is_fence_config,
+    AclFence, ConfigFence, FenceKind, FencePlan, FenceSupport, PendingDeliveries, SealFence, WriteFence,
+    is_fence_config,
 };
 
 #[cfg(all(test, not(loom)))]

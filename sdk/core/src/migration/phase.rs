@@ -76,17 +76,25 @@ pub enum Mode {
     Fast,
     /// Switches away from a dead source, without preserving order.
     Forced,
+    /// Adds partitions to the topic on its own cluster. Only a partition increase has this mode.
+    Grow,
     /// A mode that this version does not know. Clients follow the phases regardless.
     Unknown(String),
 }
 
 impl Mode {
+    /// Returns `true` for the mode of a partition increase.
+    pub fn is_grow(&self) -> bool {
+        *self == Self::Grow
+    }
+
     pub(super) fn from_text(text: &str) -> Self {
         match text {
             "ordered" => Self::Ordered,
             "strict" => Self::Strict,
             "fast" => Self::Fast,
             "forced" => Self::Forced,
+            "grow" => Self::Grow,
             other => Self::Unknown(other.to_owned()),
         }
     }
@@ -99,6 +107,7 @@ impl fmt::Display for Mode {
             Self::Strict => "strict",
             Self::Fast => "fast",
             Self::Forced => "forced",
+            Self::Grow => "grow",
             Self::Unknown(what) => what,
         })
     }

@@ -223,7 +223,7 @@ pub fn member_plan(view: &GroupView) -> Placement {
         }
         // A group created on the target finds the source's records there.
         Phase::Drain | Phase::Closing
-            if node == to && view.current_part().is_none() && record.history_copy().is_some() =>
+            if node == to && view.current_part().is_none() && record.history_copy.is_some() =>
         {
             placement.add(to, true, view);
         }

@@ -1,17 +1,12 @@
-//! The write fence, which makes a cluster reject writes to a topic that has left it, and its state in the record.
+//! The write fence, which makes a cluster reject writes to a topic that has left it.
 
 use std::{collections::BTreeMap, fmt, ops::Range};
 
-use super::{Acl, AclGrant, AclOperation, Record};
+use super::{Acl, AclGrant, AclOperation};
 use crate::metadata::{
     ChangeId,
-    json_tree::{Map, Value, object},
     name::{ClusterName, GroupName},
 };
-
-/// The record's field for the fences that may be in place, by cluster.
-const FENCES: &str = "fences";
-const PLAN: &str = "fencePlan";
 
 /// The mechanism that stops writes to the cluster that a topic leaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -33,13 +28,6 @@ impl FenceKind {
     /// Returns whether the fence rejects writes while groups still consume, as strict mode requires.
     pub fn suits_strict_mode(self) -> bool {
         matches!(self, Self::Config | Self::Acl)
-    }
-
-    fn parse(value: &Value) -> Option<Self> {
-        let name = value.as_str()?;
-        [Self::Config, Self::Acl, Self::Unfenced, Self::Seal]
-            .into_iter()
-            .find(|kind| kind.to_string() == name)
     }
 }
 
@@ -112,7 +100,7 @@ impl ConfigFence {
     /// The name of the compression setting.
     pub const COMPRESSION: &str = "compression.type";
 
-    /// Whether these values reject every record. Version 0.1.0 fences with a limit of 0.
+    /// Whether these values reject every record. A limit of 0 is the fence that release 0.1.0 has set.
     pub fn matches(limit: Option<&str>, compression: Option<&str>) -> bool {
         matches!((limit, compression), (Some("0" | "1"), _) | (Some("78"), Some("gzip")))
     }
@@ -163,41 +151,6 @@ impl WriteFence {
             (Some(_), _) => FenceKind::Acl,
             (None, Some(_)) => FenceKind::Config,
             (None, None) => FenceKind::Unfenced,
-        }
-    }
-
-    fn to_value(&self) -> Value {
-        let config = self.config.as_ref().map(|config| {
-            object!({
-                "limitOnly": config.is_limit_only,
-                "prevLimit": config.previous_limit.as_deref(),
-                "prevCompression": config.previous_compression.as_deref(),
-            })
-        });
-        let acl = self.acl.map(|acl| object!({ "deny": acl.adds_deny, "allow": acl.adds_allow }));
-        match &self.seal {
-            Some(seal) => {
-                object!({ "seal": object!({ "sealed": seal.is_sealed, "prev": seal.previous.as_str() }) })
-            }
-            None => object!({ "config": config, "acl": acl }),
-        }
-    }
-
-    fn read(value: &Value) -> Self {
-        let part = |name| value.get(name).filter(|part| !part.is_null());
-        let text = |part: &Value, name| part.get(name)?.as_str().map(str::to_owned);
-        Self {
-            config: part("config").map(|config| ConfigFence {
-                is_limit_only: flag(config, "limitOnly"),
-                previous_limit: text(config, "prevLimit"),
-                previous_compression: text(config, "prevCompression"),
-            }),
-            acl: part("acl")
-                .map(|acl| AclFence { adds_deny: flag(acl, "deny"), adds_allow: flag(acl, "allow") }),
-            seal: part("seal").map(|seal| SealFence {
-                is_sealed: flag(seal, "sealed"),
-                previous: text(seal, "prev").unwrap_or_default(),
-            }),
         }
     }
 }
@@ -276,8 +229,8 @@ impl FenceSupport {
 }
 
 /// One migration's decisions about its fence.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct FencePlan {
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
+pub struct FencePlan {
     /// The kind that the operator requested for the source.
     pub(super) requested: Option<FenceKind>,
     /// The kind that was on the target. An abort restores it.
@@ -288,108 +241,4 @@ pub(super) struct FencePlan {
     pub(super) is_saved: bool,
     /// The cutover's place in the registry's order. Stored before the topic's node is written again.
     pub(super) cutover: Option<ChangeId>,
-}
-
-impl Record {
-    /// The fence that a migration has set on `cluster`, or was about to set. `None` for a topic closed by version 0.1.0.
-    pub fn write_fence(&self, cluster: &ClusterName) -> Option<WriteFence> {
-        self.others.get(FENCES)?.get(cluster.as_str()).map(WriteFence::read)
-    }
-
-    /// The kind of fence that this migration has chosen for `cluster`.
-    pub fn chosen_fence(&self, cluster: &ClusterName) -> Option<FenceKind> {
-        let (chosen_for, fence) = self.fence_plan()?.chosen?;
-        (chosen_for == *cluster).then(|| fence.kind())
-    }
-
-    /// The fence that a completed migration has left on its source. `None` if the operator ended the migration before the
-    /// fence was confirmed.
-    pub fn source_fence(&self) -> Option<FenceKind> {
-        let source = self.from.as_ref()?;
-        if self.closed.from {
-            return Some(match self.write_fence(source) {
-                Some(WriteFence { seal: Some(SealFence { is_sealed: false, .. }), .. }) => {
-                    FenceKind::Unfenced
-                }
-                fence => fence.map_or(FenceKind::Config, |fence| fence.kind()),
-            });
-        }
-        (!self.closed.previous.contains_key(source)).then_some(FenceKind::Unfenced)
-    }
-
-    /// Replaces a setting that reopening `cluster` would restore. Returns `false` if its fence does not use
-    /// it.
-    pub fn save_fenced_setting(&mut self, cluster: &ClusterName, name: &str, value: Option<&str>) -> bool {
-        let mut fence = self.write_fence(cluster);
-        let is_limit_only = fence.is_none() && self.closed.previous.contains_key(cluster);
-        let value = value.map(str::to_owned);
-        match (name, fence.as_mut().and_then(|fence| fence.config.as_mut())) {
-            (ConfigFence::LIMIT, Some(config)) => config.previous_limit.clone_from(&value),
-            (ConfigFence::LIMIT, None) if is_limit_only => {}
-            (ConfigFence::COMPRESSION, Some(config)) if !config.is_limit_only => {
-                config.previous_compression.clone_from(&value);
-            }
-            _ => return false,
-        }
-        if name == ConfigFence::LIMIT {
-            self.closed.previous.insert(cluster.clone(), value);
-        }
-        self.set_write_fence(cluster, fence.as_ref());
-        true
-    }
-
-    /// Records that `cluster` accepts writes again.
-    pub fn forget_fence(&mut self, cluster: &ClusterName) {
-        self.set_write_fence(cluster, None);
-        self.closed.previous.remove(cluster);
-        self.closed.from &= self.from.as_ref() != Some(cluster);
-        self.closed.to &= self.to.as_ref() != Some(cluster);
-    }
-
-    pub(super) fn set_write_fence(&mut self, cluster: &ClusterName, fence: Option<&WriteFence>) {
-        let mut fences: Map =
-            self.others.get(FENCES).and_then(|all| all.as_object().cloned()).unwrap_or_default();
-        fences.shift_remove(cluster.as_str());
-        fences.extend(fence.map(|fence| (cluster.to_string(), fence.to_value())));
-        self.others.set(FENCES, (!fences.is_empty()).then_some(Value::Object(fences)));
-    }
-
-    /// `None` if this migration was started without one. Version 0.1.0 carries the previous migration's plan over.
-    pub(super) fn fence_plan(&self) -> Option<FencePlan> {
-        let plan =
-            self.others.get(PLAN).filter(|plan| plan.get("id").and_then(Value::as_str) == Some(&self.id))?;
-        let cluster = plan.get("cluster").and_then(|name| ClusterName::new(name.as_str()?).ok());
-        Some(FencePlan {
-            requested: plan.get("requested").and_then(FenceKind::parse),
-            target_kind: plan.get("targetKind").and_then(FenceKind::parse),
-            chosen: cluster.zip(plan.get("fence").map(WriteFence::read)),
-            is_saved: flag(&plan, "saved"),
-            cutover: plan.get("cutover").and_then(Value::as_i64).map(ChangeId),
-        })
-    }
-
-    pub(super) fn set_fence_plan(&mut self, plan: &FencePlan) {
-        let value = object!({
-            "id": self.id.as_str(),
-            "requested": plan.requested.map(|kind| kind.to_string()),
-            "targetKind": plan.target_kind.map(|kind| kind.to_string()),
-            "cluster": plan.chosen.as_ref().map(|(cluster, _)| cluster.as_str()),
-            "fence": plan.chosen.as_ref().map(|(_, fence)| fence.to_value()),
-            "saved": plan.is_saved,
-            "cutover": plan.cutover.map(|change| change.0),
-        });
-        self.others.set(PLAN, Some(value));
-    }
-}
-
-fn flag(object: &Value, name: &str) -> bool {
-    object.get(name).and_then(Value::as_bool).unwrap_or_default()
-}
-
-impl Record {
-    /// Returns whether a migration has set a write fence on `cluster` that no command has removed.
-    pub fn has_fenced(&self, cluster: &ClusterName) -> bool {
-        let recorded = self.write_fence(cluster).map(|fence| fence != WriteFence::default());
-        recorded.unwrap_or_else(|| self.closed.previous.contains_key(cluster))
-    }
 }

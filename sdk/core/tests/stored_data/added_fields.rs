@@ -1,5 +1,5 @@
-//! The meaning of the fields that versions 0.1.1 and 0.1.2 added to the migration record. They are kept among
-//! the unknown fields, so encoding a parsed record does not show that they were read.
+//! The meaning of the fields that versions 0.1.1 and 0.1.2 added to the migration record. An unchanged
+//! field is written back, so encoding a parsed record does not show that they were read.
 
 use std::num::NonZeroU64;
 
@@ -40,7 +40,7 @@ fn write_fences_of_every_kind_are_read() {
 #[test]
 fn a_partition_increase_and_its_barrier_are_read() {
     let running = record("compat-grown", &Phase::Cut);
-    let growth = running.growth().unwrap();
+    let growth = running.growth.unwrap();
     assert_eq!([growth.before, growth.after], [2, 3]);
 
     let barrier = record("compat-grown", &Phase::Idle).last_growth_on(&"a".parse().unwrap()).unwrap();
@@ -54,7 +54,7 @@ fn a_partition_increase_and_its_barrier_are_read() {
 fn a_history_copy_is_read() {
     let copying = record("compat-copied", &Phase::Prepare);
     assert!(copying.is_copying());
-    let copy = copying.history_copy().unwrap();
+    let copy = copying.history_copy.unwrap();
     assert_eq!(copy.epoch, 1);
     assert_eq!(copy.rate, NonZeroU64::new(1 << 20));
     assert!(!record("compat-copied", &Phase::Drain).is_copying());
@@ -87,6 +87,6 @@ fn accepted_risks_are_read() {
 fn the_origins_of_past_migrations_are_read() {
     let path = "/zms/migration/compat-twice";
     let record = Record::parse(path, crate::znode("0.1.2", path).as_bytes()).unwrap().unwrap();
-    let origins: Vec<_> = record.past.iter().map(|past| record.origin_of(&past.id).unwrap()).collect();
+    let origins: Vec<_> = record.topic.past.iter().map(|past| record.origin_of(&past.id).unwrap()).collect();
     assert_eq!(origins, ["strict", "ordered"].map(|mode| (mode.to_owned(), "zmsctl".to_owned())));
 }

@@ -77,11 +77,11 @@ fn the_added_fields_of_a_record_are_read() {
             seen.insert("retirements");
         }
         if let Some(at_ms) = stored["repairedAt"].as_u64() {
-            assert_eq!(record.repaired_at_ms(), at_ms, "{data}");
+            assert_eq!(record.topic.repaired_at_ms, at_ms, "{data}");
             seen.insert("repairedAt");
         }
         if stored["awaitsProducers"]["id"] == record.id {
-            let quiet_ms = record.awaits_producers().unwrap().as_millis();
+            let quiet_ms = record.terms.awaits_producers.unwrap().as_millis();
             assert_eq!(u64::try_from(quiet_ms).unwrap(), stored["awaitsProducers"]["quietMs"], "{data}");
             seen.insert("awaitsProducers");
         }

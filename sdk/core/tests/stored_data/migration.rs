@@ -34,15 +34,12 @@ fn records_of_every_phase_and_mode_round_trip() {
             if data != r#"{"schema":1,"phase":"idle"}"# {
                 assert_eq!(record.encode(), data);
             }
-            if release == "0.1.0" {
-                assert_eq!(record.others.is_empty(), !data.contains("zone"), "{data}");
-            }
             phases.insert(record.phase);
             modes.insert(record.mode);
         }
     }
     assert_eq!(phases, [Idle, Init, Prepare, Fence, Cut, Settle, Drain, Closing].into());
-    assert_eq!(modes, [Mode::Ordered, Mode::Strict, Mode::Fast, Mode::Forced, Mode::grow()].into());
+    assert_eq!(modes, [Mode::Ordered, Mode::Strict, Mode::Fast, Mode::Forced, Mode::Grow].into());
 }
 
 #[test]

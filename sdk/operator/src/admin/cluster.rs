@@ -142,7 +142,7 @@ impl Admin {
             let path = format!("{MIGRATIONS}/{topic}");
             let node = self.store.registry.read(&path).await?;
             // The clients of a record that cannot be parsed use no cluster at all.
-            let record = node.and_then(|node| Record::parse(&path, &node.data).ok()?);
+            let record = node.and_then(|node| Record::parse_for_client(&path, &node.data).ok()?);
             match record.filter(Record::is_running) {
                 Some(record) if record.from.iter().chain(&record.to).any(|cluster| cluster == name) => {
                     let state =

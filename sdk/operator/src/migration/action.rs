@@ -106,16 +106,17 @@ impl Migrator {
         options: &MigrationOptions,
     ) -> Result<(), MigrationError> {
         let Some(period) = options.awaits_producers() else { return Ok(()) };
-        while let Some(Versioned { value: record, version, .. }) = self.record(topic).await? {
+        while let Some(Versioned { value: mut record, version, .. }) = self.record(topic).await? {
             let can_stay_open = record.is_running()
                 && matches!(record.mode, Mode::Ordered | Mode::Fast)
-                && record.history_copy().is_none();
-            if !can_stay_open || record.awaits_producers() == Some(period) {
+                && record.history_copy.is_none();
+            if !can_stay_open || record.terms.awaits_producers == Some(period) {
                 break;
             }
+            record.terms.awaits_producers = Some(period);
             let ops = vec![WriteOp::Set { path: path::migration(topic), data: record.encode(), version }];
             let write = Write { purpose: "await plain producers".to_owned(), ops };
-            match commit(&*self.shared.registry, write.awaiting_producers(topic, period)).await {
+            match commit(&*self.shared.registry, write).await {
                 Err(RegistryError::Conflict { .. }) => {}
                 result => return Ok(result?),
             }
@@ -183,14 +184,14 @@ impl Migrator {
         options: &MigrationOptions,
     ) -> Option<Preflight> {
         let record = self.migration_to_join(topic, options).await?;
-        let detail = if options.is_taken_along || record.was_taken_along() {
+        let detail = if options.is_taken_along || record.terms.is_taken_along {
             format!("{topic} already follows the topic of its group to {}", options.to)
         } else {
             format!("another coordinator has started its migration to {}", options.to)
         };
         let is_uncopied = options.copies_history
             && !options.is_taken_along
-            && record.history_copy().is_none()
+            && record.history_copy.is_none()
             && retry_topic::group_of(topic.as_str()).is_none();
         let check = if is_uncopied && self.may_have_records(topic, record.from.as_ref()?).await {
             let remedy = "`zmsctl dlq` finds the letters on the source, and `zmsctl topic retire` moves them";
@@ -222,8 +223,8 @@ impl Migrator {
         let waits_for_dead_source =
             options.mode == Mode::Forced && record.mode != Mode::Forced && record.is_running();
         let is_requested = *position.destination() == options.to && record.to.as_ref() == Some(&options.to);
-        let is_taken_along = options.is_taken_along || record.was_taken_along();
-        let is_same_drain = options.joins_others && record.history_copy().is_some() == options.copies_history;
+        let is_taken_along = options.is_taken_along || record.terms.is_taken_along;
+        let is_same_drain = options.joins_others && record.history_copy.is_some() == options.copies_history;
         (is_requested && (is_taken_along || is_same_drain) && !waits_for_dead_source)
             .then_some(position.record)
     }

@@ -187,7 +187,7 @@ impl Migrator {
         }
         let failed = |reason: String| refused(Blocker::NotReopened { cluster: cluster.clone(), reason });
         let fence = record.and_then(|record| record.write_fence(cluster));
-        let previous = record.and_then(|record| record.closed.previous.get(cluster));
+        let previous = record.and_then(|record| record.topic.previous_limits.get(cluster));
         let has_own_limit = self.shared.clusters.capabilities(cluster).await.topic_settings;
         let outcome = match self.required_answer(topic, BrokerQuery::topic(cluster)).await? {
             BrokerResponse::Topic(Some(_)) if !self.is_fenced(topic, cluster).await? => {

@@ -100,7 +100,7 @@ impl CopyDriver {
     ) -> bool {
         let order = coordinator.take_copy_order();
         let Some(record) = state.migration() else { return false };
-        if ends_with_abort(step) && record.history_copy().is_some_and(|copy| copy.epoch > 0) {
+        if ends_with_abort(step) && record.history_copy.is_some_and(|copy| copy.epoch > 0) {
             self.fence(record).await;
         }
         if !record.is_copying() {
@@ -159,7 +159,7 @@ impl CopyDriver {
                 Ok(Some(CopyOutcome::Fenced))
             }
             CopyOrder::Copy { until, is_final } => {
-                let rate = record.history_copy().and_then(|copy| copy.rate).filter(|_| !is_final);
+                let rate = record.history_copy.and_then(|copy| copy.rate).filter(|_| !is_final);
                 if rate.is_some() && !self.shared.copies.throttle().await {
                     return Ok(None);
                 }

@@ -407,8 +407,8 @@ async fn jobs_of(
             // The coordinator refuses it, and names the migration in progress.
             (Ok(Some(record)), _)
                 if leaves(&record.value)
-                    && record.value.history_copy().is_some() != each.copies_history
-                    && !record.value.was_taken_along() =>
+                    && record.value.history_copy.is_some() != each.copies_history
+                    && !record.value.terms.is_taken_along =>
             {
                 start(&topic)
             }

@@ -19,7 +19,7 @@ use zms_core::{
     },
     migration::{
         Blocker, BrokerAction, Coordinator, FenceKind, Mode, NodeState, ObservedState, PartitionRequest,
-        Phase, Record, Step, Task, TaskOutcome, Warning, Write, WriteOp,
+        Phase, Record, Step, Task, TaskOutcome, Terms, Warning, Write, WriteOp,
     },
     text::escaped,
 };
@@ -197,6 +197,11 @@ impl Driver {
         let mut state = self.read().await?;
         let options = self.gate.as_ref().map(|gate| gate.options.clone());
         if let Some(gate) = self.gate.take() {
+            self.coordinator.set_terms(Terms {
+                awaits_producers: gate.options.awaits_producers(),
+                is_taken_along: gate.options.is_taken_along,
+                ..Terms::accepting(|risk| gate.options.accepts(risk))
+            });
             let is_failover = gate.options.checks == PreflightScope::Failover;
             let fence = gate.check(&self.shared, &self.topic, &self.coordinator, &mut state).await?;
             if fence == Some(FenceKind::Acl) {
@@ -209,7 +214,7 @@ impl Driver {
             if !is_failover {
                 state = self.read().await?;
             }
-        } else if state.migration().is_some_and(|record| record.history_copy().is_some()) {
+        } else if state.migration().is_some_and(|record| record.history_copy.is_some()) {
             self.recheck_target(&state).await?;
         }
         self.presence.send_replace(Some(self.shared.presence.clone()));
@@ -247,7 +252,7 @@ impl Driver {
             match step {
                 Step::Wait(_) if has_copied => {}
                 Step::Look(_) => {}
-                Step::Commit(write) => self.write(&state, write, options.as_ref()).await?,
+                Step::Commit(write) => self.write(&state, write).await?,
                 Step::Broker { action, record_version } => self.act(action, record_version).await?,
                 Step::Wait(blockers) => match partitions {
                     Some(request) => self.request_partitions(&request).await?,
@@ -321,12 +326,7 @@ impl Driver {
         Ok(())
     }
 
-    async fn write(
-        &mut self,
-        state: &ObservedState,
-        write: Write,
-        options: Option<&MigrationOptions>,
-    ) -> Result<(), MigrationError> {
+    async fn write(&mut self, state: &ObservedState, write: Write) -> Result<(), MigrationError> {
         let after = write.stored_record(&self.topic);
         let is_idle = !state.migration().is_some_and(Record::is_running);
         let after_start = after.clone().filter(|after| is_idle && after.is_running());
@@ -364,15 +364,6 @@ impl Driver {
         tracing::info!(topic = %self.topic, write = %write.purpose, "advancing the migration");
         // `write` stays unchanged: after a rejection, the coordinator compares its size with that of its next write.
         let mut complete = write.clone();
-        if let Some(options) = options {
-            complete = complete.accepting(&self.topic, |risk| options.accepts(risk));
-            if let Some(period) = options.awaits_producers() {
-                complete = complete.awaiting_producers(&self.topic, period);
-            }
-            if options.is_taken_along {
-                complete = complete.taken_along(&self.topic);
-            }
-        }
         if let Some(started) = after_start {
             match self.cluster_guards(&started).await {
                 Ok(guards) => complete.ops.extend(guards),
@@ -610,7 +601,7 @@ impl Driver {
         }
         if self.coordinator.is_growing() && progress.phase == Phase::Idle {
             let idle = MigrationProgress::of(&self.topic, None);
-            progress = MigrationProgress { mode: Mode::grow(), waits_for: progress.waits_for, ..idle };
+            progress = MigrationProgress { mode: Mode::Grow, waits_for: progress.waits_for, ..idle };
         }
         progress.warnings = [&self.warnings, of_copy].concat();
         progress.warnings.extend(delays(state.migration()));

@@ -28,7 +28,7 @@ pub(super) fn past_migrations(record: &Record, history: &History) -> Vec<PastMig
         let last = || record.from.as_ref().zip(record.to.as_ref()).filter(|_| record.id == id);
         past.or_else(last)
     };
-    let finished = record.past.iter().map(|past| {
+    let finished = record.topic.past.iter().map(|past| {
         let (from, to) = clusters(&past.id).unzip();
         PastMigration {
             id: past.id.clone(),

@@ -61,7 +61,8 @@ pub(super) async fn left_behind(
 ) -> Result<Vec<JavaClient>, RegistryError> {
     let Some(record) = state.migration() else { return Ok(Vec::new()) };
     let is_on_target = state.topic.as_ref().map(|entry| &entry.value.cluster) == record.to.as_ref();
-    let past = record.past.iter().find(|past| past.id == record.id && past.outcome == PastOutcome::Moved);
+    let past =
+        record.topic.past.iter().find(|past| past.id == record.id && past.outcome == PastOutcome::Moved);
     let Some(past) = past.filter(|_| is_on_target) else { return Ok(Vec::new()) };
     let mut found = Vec::new();
     for client in java_clients(registry, topic, state).await? {

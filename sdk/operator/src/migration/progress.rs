@@ -207,7 +207,7 @@ impl MigrationProgress {
 /// Returns the warnings of a running migration, or `None` if the brokers have not been queried.
 pub(super) fn warnings(state: &ObservedState, record: Option<&Record>) -> Option<Vec<Warning>> {
     let record = record.filter(|record| record.is_running())?;
-    if record.is_downgraded() {
+    if record.is_downgraded {
         return Some(vec![Warning::Downgraded]);
     }
     state.warnings_between(record.from.as_ref()?, record.to.as_ref()?)

@@ -334,8 +334,9 @@ impl Scheduler {
     /// A coordinator also refuses to continue a migration that it has started.
     async fn is_unmoved(&self, topic: &TopicName) -> bool {
         let record = self.migrator.record(topic).await;
-        record
-            .is_ok_and(|record| record.is_none_or(|it| !it.value.is_running() || !it.value.was_taken_along()))
+        record.is_ok_and(|record| {
+            record.is_none_or(|it| !it.value.is_running() || !it.value.terms.is_taken_along)
+        })
     }
 
     /// Returns `None` once no more topics are to start.

@@ -153,7 +153,7 @@ pub(crate) async fn history(context: &Context, topic: &TopicName) -> Result<View
     let mut rows: Vec<_> = past.iter().map(row).collect();
     // Scripts take every JSON row for a migration between two clusters.
     let is_table = context.output() == Output::Table;
-    for barrier in record.barriers().iter().filter(|barrier| is_table && barrier.id != record.id) {
+    for barrier in record.topic.barriers.iter().filter(|barrier| is_table && barrier.id != record.id) {
         let cluster = barrier.cluster.as_str();
         let row = json!({
             "endedAt": utc(barrier.ended_at_ms), "from": cluster, "to": cluster, "outcome": "grown",

@@ -108,7 +108,7 @@ impl GrowArgs {
             record => record?,
         };
         let is_requested = |growth: zms_core::migration::Growth| growth.after == self.partitions as usize;
-        Ok(record.filter(|record| record.growth().is_some_and(is_requested)).map(|record| record.phase))
+        Ok(record.filter(|record| record.growth.is_some_and(is_requested)).map(|record| record.phase))
     }
 
     fn options(&self) -> GrowOptions {
@@ -124,7 +124,7 @@ impl GrowArgs {
     }
 
     async fn plan(&self, context: &Context) -> Result<View, CommandError> {
-        let (topic, partitions, mode) = (&self.name, self.partitions, Mode::grow());
+        let (topic, partitions, mode) = (&self.name, self.partitions, Mode::Grow);
         let cluster = context.admin().await?.topic(topic).await?.cluster;
         let resumes = self.unfinished(context).await?;
         let preflight = match resumes {

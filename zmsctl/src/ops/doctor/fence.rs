@@ -64,7 +64,8 @@ pub(super) async fn check(context: &Context, snapshot: &RegistrySnapshot, args: 
             } else if let Some(past) = history.left(cluster).filter(|_| !record.has_retired(cluster))
                 && let Some(ends) = [&past.final_to, &past.drain_to].into_iter().find(|ends| !ends.is_empty())
             {
-                let may_have_zero_limit = fence.is_none() && record.closed.previous.contains_key(cluster);
+                let may_have_zero_limit =
+                    fence.is_none() && record.topic.previous_limits.contains_key(cluster);
                 former.entry(cluster).or_default().push(FormerTopic {
                     name: topic.clone(),
                     ends: ends.clone(),

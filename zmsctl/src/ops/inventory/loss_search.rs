@@ -304,7 +304,7 @@ impl Search<'_> {
         match self.removal {
             Removal::AfterMigration { copies_history } => Ok(copies_history.then_some(true)),
             Removal::Whole { survivors }
-                if topic.record.history_copy().is_some()
+                if topic.record.history_copy.is_some()
                     && topic.record.to.as_ref().is_some_and(|target| survivors.contains(target)) =>
             {
                 let check = self.inventory.migrator.check_history(&topic.name, cluster.name()).await;

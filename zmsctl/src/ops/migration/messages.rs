@@ -13,7 +13,7 @@ const ABORTABLE: [Phase; 4] = [Phase::Init, Phase::Prepare, Phase::Fence, Phase:
 pub(crate) fn phases(mode: &Mode) -> &'static [Phase] {
     use Phase::{Closing, Cut, Drain, Fence, Init, Prepare, Settle};
     match mode {
-        _ if mode.is_grow() => &[Prepare, Fence, Cut],
+        Mode::Grow => &[Prepare, Fence, Cut],
         Mode::Strict => &[Init, Prepare, Fence, Cut, Drain, Closing],
         Mode::Fast => &[Init, Prepare, Settle, Drain, Closing],
         Mode::Forced => &[Init, Prepare, Closing],

@@ -41,7 +41,7 @@ impl Request {
             let is_requested = record.to.as_ref() == Some(&self.to) && record.mode == self.mode;
             record.is_running() && !matches!(record.phase, Phase::Unknown(_)) && is_requested && !is_aborted
         });
-        if record.as_ref().is_some_and(|record| record.history_copy().is_some() != self.copies_history) {
+        if record.as_ref().is_some_and(|record| record.history_copy.is_some() != self.copies_history) {
             let started = if self.copies_history { "without" } else { "with" };
             return Err(CommandError::Refused(format!(
                 "{topic}: the migration in progress was started {started} --copy-history; do: {}, or before \

@@ -112,8 +112,11 @@ impl PoolLoad {
                 unit.replication = unit.replication.max(replication);
                 unit.is_pinned |= topic.record.is_some_and(Record::is_running);
                 unit.excluded.extend(topic.standbys.iter().filter_map(|standby| self.index_of(standby)));
-                let moved =
-                    topic.record.iter().flat_map(|it| &it.past).filter(|it| it.outcome == PastOutcome::Moved);
+                let moved = topic
+                    .record
+                    .iter()
+                    .flat_map(|it| &it.topic.past)
+                    .filter(|it| it.outcome == PastOutcome::Moved);
                 names.migrated_at_ms = moved.map(|past| past.ended_at_ms).max().max(names.migrated_at_ms);
                 names.topics.push(topic.name.clone());
             }

@@ -106,5 +106,5 @@ impl MigrationNodes {
 
 /// Edits create an idle record without an id, only to have a version to check. A partition increase adds only its barrier.
 pub(crate) fn has_content(record: &Record) -> bool {
-    record.is_running() || !record.id.is_empty() || !record.barriers().is_empty()
+    record.is_running() || !record.id.is_empty() || !record.topic.barriers.is_empty()
 }

@@ -219,7 +219,7 @@ fn record_changes(survey: &Survey, repair: &TopicRepair) -> Vec<String> {
         _ => {}
     }
     let starts_at_history = |part: &GroupRecord| part.start_at.iter().all(|offset| *offset == 0);
-    if after.history_copy().is_some() && repair.nodes.parts.values().any(starts_at_history) {
+    if after.history_copy.is_some() && repair.nodes.parts.values().any(starts_at_history) {
         changes.push("let groups without offsets on the target handle the copied history again".to_owned());
     }
     for cluster in survey.evidence.copies.keys() {

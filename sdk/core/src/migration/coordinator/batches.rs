@@ -13,12 +13,10 @@ use std::collections::BTreeSet;
 
 use super::{Step, context::StepContext, refusal::Refusal};
 use crate::{
-    metadata::{json_tree::object, name::TopicName, path},
+    metadata::{name::TopicName, path},
     migration::{History, Record, Write, WriteOp},
 };
 
-/// The record's field for the last group node that was rewritten in `closing`.
-const TOUCHED_UP_TO: &str = "touchedUpTo";
 /// Estimated bytes of an operation besides its path and data.
 const OVERHEAD: usize = 48;
 
@@ -113,12 +111,12 @@ impl StepContext<'_> {
 
     fn touch_batch(&self, ops: Vec<WriteOp>) -> Vec<WriteOp> {
         let mut record = self.migration().clone();
-        let done = record.touched_up_to();
+        let done = record.touched_up_to.take();
         let (mut groups, rest): (Vec<_>, Vec<_>) = ops.into_iter().partition(is_group_node);
         groups.retain(|op| Some(op.path()) > done.as_deref());
         let batch = self.prefix(groups);
         let Some(last) = batch.last() else { return rest };
-        record.set_touched_up_to(last.path());
+        record.touched_up_to = Some(last.path().to_owned());
         self.with_record(&record, batch)
     }
 
@@ -142,19 +140,6 @@ impl StepContext<'_> {
         let path = path::migration(self.topic);
         ops.insert(0, WriteOp::Set { path, data: record.encode(), version: self.record.version });
         ops
-    }
-}
-
-impl Record {
-    /// Returns the path of the last group node that this migration has rewritten in `closing`.
-    pub(in crate::migration) fn touched_up_to(&self) -> Option<String> {
-        let field = self.others.get(TOUCHED_UP_TO)?;
-        let is_current = field.get("id")?.as_str()? == self.id;
-        field.get("path")?.as_str().filter(|_| is_current).map(str::to_owned)
-    }
-
-    pub(in crate::migration) fn set_touched_up_to(&mut self, path: &str) {
-        self.others.set(TOUCHED_UP_TO, Some(object!({ "id": self.id.as_str(), "path": path })));
     }
 }
 

@@ -17,7 +17,7 @@ use crate::{
         path,
     },
     migration::{
-        ClosedCluster, ConfigFence, Mode, Phase, Record, Versioned, Write, WriteOp, write_fence::FencePlan,
+        ClosedCluster, ConfigFence, FencePlan, Mode, Phase, Record, Terms, Versioned, Write, WriteOp,
     },
     stats::statistics::is_internal,
 };
@@ -35,6 +35,7 @@ pub(super) struct StartContext<'a> {
     pub(super) now: Now,
     pub(super) state: &'a ObservedState,
     pub(super) request: &'a MigrationRequest,
+    pub(super) terms: &'a Terms,
     /// The time since this coordinator's first step.
     pub(super) waited: Duration,
 }
@@ -68,7 +69,7 @@ impl StartContext<'_> {
                 return Ok(wait(Blocker::NotYet { cluster, wanted: "open or closed" }));
             }
         };
-        Ok(Step::Commit(self.write(node, was_closed, fence.as_ref())))
+        Ok(Step::Commit(self.write(node, was_closed, fence)))
     }
 
     /// Evaluates the conditions of [`step`](Self::step) without writing.
@@ -188,7 +189,7 @@ impl StartContext<'_> {
     /// Returns the remaining cooldown after the last migration. Clocks may differ, so it ends when either the
     /// stored end time or this coordinator's own wait says so.
     fn cooldown_left(&self) -> Option<Duration> {
-        let last = self.state.migration()?.past.last()?;
+        let last = self.state.migration()?.topic.past.last()?;
         let ago = Duration::from_millis(self.now.unix_ms.saturating_sub(last.ended_at_ms));
         // Sends fail while a failover that nobody could follow is undone. That waits only until every request
         // of the last coordinator has expired, as a rollback does.
@@ -273,33 +274,29 @@ impl StartContext<'_> {
         found
     }
 
-    fn write(&self, node: &Versioned<TopicMeta>, was_closed: bool, fence: Option<&FencePlan>) -> Write {
+    fn write(&self, node: &Versioned<TopicMeta>, was_closed: bool, fence_plan: Option<FencePlan>) -> Write {
         let last = self.state.migration().cloned().unwrap_or_default();
         let id = |cluster| self.identity(cluster).map(str::to_owned);
-        let from = node.value.cluster.clone();
-        let record = Record {
-            id: self.request.id.as_str().to_owned(),
+        let (from, to) = (&node.value.cluster, &self.request.to);
+        let mut record = Record {
             phase: Phase::Init,
             mode: self.request.mode.clone(),
-            round: 0,
-            from_kafka_id: id(&from),
-            to_kafka_id: id(&self.request.to),
-            from: Some(from),
-            to: Some(self.request.to.clone()),
+            from_kafka_id: id(from),
+            to_kafka_id: id(to),
             topic_version: node.version,
-            tail: None,
-            closed: ClosedCluster { from: false, to: was_closed, previous: last.closed.previous },
+            closed: ClosedCluster { from: false, to: was_closed },
             was_closed,
             legacy: self.request.legacy,
             hold_limit_ms: u64::try_from(self.request.hold_limit.as_millis()).unwrap_or(u64::MAX),
             coordinator: self.settings.name.clone(),
             started_at_ms: self.now.unix_ms,
-            touched: false,
-            past: last.past,
-            others: last.others,
+            terms: self.terms.clone(),
+            fence_plan,
+            ..last.next_migration(self.request.id.as_str(), from, to).with_history_copy(self.copy.initial())
         };
-        let record = self.with_fence_plan(record.without_retirements(), fence);
-        let record = record.with_history_copy(self.copy.initial()).with_origins(self.state.migration());
+        if !was_closed {
+            record.forget_fence(to);
+        }
         let mut ops = vec![self.state.record.put(path::migration(self.topic), record.encode())];
         // The topic or one of its groups may have changed cluster since it was read.
         if !without(Safeguard::CheckedBeginning) {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     metadata::{name::ClusterName, path},
-    migration::{ConfigFence, FenceKind, Mode, Phase, Record, WriteFence, WriteOp, write_fence::FencePlan},
+    migration::{ConfigFence, FenceKind, FencePlan, Mode, Phase, Record, WriteFence, WriteOp},
 };
 
 /// Covers the usual flush of a Java producer that has deleted its registration.
@@ -44,7 +44,7 @@ impl StepContext<'_> {
                     self.await_java_flush(cluster, memory)?;
                     save_fence(&mut record, cluster, fence, current)?;
                 }
-                record.closed.previous.insert(cluster.clone(), previous.clone());
+                record.topic.previous_limits.insert(cluster.clone(), previous.clone());
             }
         }
         Ok(Some(if record == *self.migration() {
@@ -70,7 +70,7 @@ impl StepContext<'_> {
     }
 
     pub(super) fn open(&self, cluster: &ClusterName, memory: &mut Memory) -> Step {
-        let previous = self.migration().closed.previous.get(cluster).cloned().flatten();
+        let previous = self.migration().topic.previous_limits.get(cluster).cloned().flatten();
         self.act(BrokerAction::Open { cluster: cluster.clone(), previous }, memory)
     }
 
@@ -102,7 +102,7 @@ impl StepContext<'_> {
         if !applies || have_left || without(Safeguard::JavaProducersLeave) {
             return Ok(());
         }
-        let plan = record.fence_plan().unwrap_or_default();
+        let plan = record.fence_plan.clone().unwrap_or_default();
         let cutover = plan.cutover.unwrap_or(current.topic_changed);
         let remaining = current.java_producers.iter().filter(|(_, registered)| **registered < cutover);
         let blockers: Vec<_> = remaining
@@ -119,7 +119,7 @@ impl StepContext<'_> {
         let notify =
             WriteOp::Set { path: path::topic(self.topic), data: node.value.encode(), version: node.version };
         let mut record = record.clone();
-        record.set_fence_plan(&FencePlan { cutover: Some(cutover), ..plan });
+        record.fence_plan = Some(FencePlan { cutover: Some(cutover), ..plan });
         Err(self.commit(self.purpose("notify Java producers again"), record, vec![notify]))
     }
 }
@@ -134,7 +134,7 @@ fn save_fence(
     mut fence: WriteFence,
     current: FenceResponse,
 ) -> Decision<()> {
-    let plan = record.fence_plan().unwrap_or_default();
+    let plan = record.fence_plan.clone().unwrap_or_default();
     if let (Some(config), Ok(now)) = (&mut fence.config, current.support.config) {
         if ConfigFence::matches(now.previous_limit.as_deref(), now.previous_compression.as_deref()) {
             return Err(wait(Blocker::NotYet { cluster: cluster.clone(), wanted: "closed" }));
@@ -149,6 +149,6 @@ fn save_fence(
         *seal = now;
     }
     record.set_write_fence(cluster, Some(&fence).filter(|fence| fence.kind() != FenceKind::Unfenced));
-    record.set_fence_plan(&FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: true, ..plan });
+    record.fence_plan = Some(FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: true, ..plan });
     Ok(())
 }

@@ -13,7 +13,7 @@ use crate::{
         ChangeId,
         name::{ClusterName, GroupName},
     },
-    migration::{FenceKind, FenceSupport, Mode, Phase, Record, WriteFence, write_fence::FencePlan},
+    migration::{FenceKind, FencePlan, FenceSupport, Mode, Phase, WriteFence},
 };
 
 /// A request for the fences that a cluster permits.
@@ -107,7 +107,7 @@ impl Coordinator {
     /// Makes the coordinator choose a write fence and store it in the record. `requested` applies to a migration that it
     /// starts. The driver must then serve [`fence_query`](Self::fence_query) and
     /// [`replication_query`](Self::replication_query) on every [`Step::Look`], and close and open
-    /// topics as [`Record::write_fence`] says.
+    /// topics as [`Record::write_fence`](crate::migration::Record::write_fence) says.
     #[must_use]
     pub fn choosing_fence(mut self, requested: Option<FenceKind>) -> Self {
         self.memory.fence_inputs = FenceInputs { is_enabled: true, requested, ..FenceInputs::default() };
@@ -153,23 +153,12 @@ impl StartContext<'_> {
     pub(super) fn target_fence(&self) -> Option<WriteFence> {
         self.state.migration()?.write_fence(&self.request.to)
     }
-
-    /// Completes the first record of a migration.
-    pub(super) fn with_fence_plan(&self, mut record: Record, plan: Option<&FencePlan>) -> Record {
-        if !record.was_closed {
-            record.forget_fence(&self.request.to);
-        }
-        if let Some(plan) = plan {
-            record.set_fence_plan(plan);
-        }
-        record
-    }
 }
 
 impl StepContext<'_> {
     /// Returns the fence chosen for `cluster`, or `None` if the engine offers no choice.
     ///
-    /// A forced migration, one started by version 0.1.0 and an aborted migration back to an old cluster
+    /// A forced migration, one without a stored plan and an aborted migration back to an old cluster
     /// choose only now. After `prepare` they can no longer be refused, so they use the default if the
     /// requested fence is unavailable.
     pub(super) fn chosen_fence(
@@ -177,7 +166,7 @@ impl StepContext<'_> {
         cluster: &ClusterName,
         memory: &mut Memory,
     ) -> Decision<Option<WriteFence>> {
-        let plan = self.migration().fence_plan().unwrap_or_default();
+        let plan = self.migration().fence_plan.clone().unwrap_or_default();
         // Only strict mode asks in `prepare`.
         let suffices =
             |fence: &WriteFence| fence.kind().suits_strict_mode() || self.migration().phase != Phase::Prepare;
@@ -204,7 +193,8 @@ impl StepContext<'_> {
         }
         let purpose = self.purpose(&format!("choose the write fence of {cluster}: {}", fence.kind()));
         let mut record = self.migration().clone();
-        record.set_fence_plan(&FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: false, ..plan });
+        record.fence_plan =
+            Some(FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: false, ..plan });
         Err(self.commit(purpose, record, Vec::new()))
     }
 

@@ -11,10 +11,7 @@ use super::{
 };
 use crate::{
     metadata::{name::ClusterName, path},
-    migration::{
-        AckPhase, FinishedMigration, GroupState, History, PastCutoverOffsets, PastOutcome, Phase, Record,
-        WriteOp,
-    },
+    migration::{AckPhase, GroupState, History, PastCutoverOffsets, PastOutcome, Phase, Record, WriteOp},
 };
 
 impl StepContext<'_> {
@@ -135,7 +132,7 @@ impl StepContext<'_> {
 
     /// Ends the migration. The offsets of a completed one are appended to the history.
     pub(super) fn end(&self, outcome: PastOutcome) -> Decision {
-        let record = self.ended(outcome);
+        let record = self.migration().ended(outcome, self.now.unix_ms);
         let mut others = vec![self.check_topic()?];
         others.extend(self.check_groups());
         if outcome == PastOutcome::Moved {
@@ -155,15 +152,6 @@ impl StepContext<'_> {
         Ok(self.commit(self.purpose("end"), record, others))
     }
 
-    pub(super) fn ended(&self, outcome: PastOutcome) -> Record {
-        let mut record = self.in_phase(Phase::Idle);
-        record.tail = None;
-        record.past.retain(|past| past.id != record.id);
-        record.past.push(FinishedMigration { id: record.id.clone(), outcome, ended_at_ms: self.now.unix_ms });
-        record.past.drain(..record.past.len().saturating_sub(Record::MAX_PAST));
-        record
-    }
-
     /// Aborts the migration. A target that may have been reopened may also have received records, so it is
     /// closed and consumed first.
     pub(super) fn abort(&self) -> Decision {
@@ -172,7 +160,11 @@ impl StepContext<'_> {
             record.tail = Some(self.to.clone());
             return Ok(self.commit(self.purpose("abort, closing the target again"), record, Vec::new()));
         }
-        Ok(self.commit(self.purpose("abort"), self.ended(PastOutcome::Aborted), Vec::new()))
+        Ok(self.commit(
+            self.purpose("abort"),
+            self.migration().ended(PastOutcome::Aborted, self.now.unix_ms),
+            Vec::new(),
+        ))
     }
 
     pub(super) fn may_have_opened(&self) -> Decision<bool> {

@@ -73,7 +73,7 @@ impl Coordinator {
 
 impl StepContext<'_> {
     pub(super) fn grow(&self, task: &Task, memory: &mut Memory) -> Decision {
-        let growth = self.migration().growth().ok_or_else(|| self.incomplete("the partition counts"))?;
+        let growth = self.migration().growth.ok_or_else(|| self.incomplete("the partition counts"))?;
         // A forced migration can start only after the increase has ended.
         if self.overrides.source_is_dead {
             return Ok(self.abort_growth());
@@ -135,7 +135,7 @@ impl StepContext<'_> {
             return Err(wait(Blocker::EndsYoung { cluster: self.from.clone(), left: self.settings.quiet }));
         }
         let mut record = self.in_phase(Phase::Cut);
-        let mut barriers = record.barriers();
+        let barriers = &mut record.topic.barriers;
         barriers.retain(|barrier| barrier.cluster != *self.from || divides(barrier, ends));
         barriers.push(Barrier {
             id: record.id.clone(),
@@ -144,7 +144,6 @@ impl StepContext<'_> {
             partitions: growth.after,
             ended_at_ms: 0,
         });
-        record.set_barriers(&barriers);
         Ok(self.commit(self.purpose("store the barrier"), record, vec![self.check_topic()?]))
     }
 
@@ -243,11 +242,9 @@ impl StepContext<'_> {
 
     fn complete_growth(&self) -> Step {
         let mut record = self.migration().clone();
-        let mut barriers = record.barriers();
-        for barrier in barriers.iter_mut().filter(|barrier| barrier.id == record.id) {
+        for barrier in record.topic.barriers.iter_mut().filter(|barrier| barrier.id == record.id) {
             barrier.ended_at_ms = self.now.unix_ms;
         }
-        record.set_barriers(&barriers);
         self.commit(self.purpose("end"), record.without_growth(), Vec::new())
     }
 
@@ -258,9 +255,7 @@ impl StepContext<'_> {
 
     fn abort_growth(&self) -> Step {
         let mut record = self.migration().clone();
-        let mut barriers = record.barriers();
-        barriers.retain(|barrier| barrier.id != record.id);
-        record.set_barriers(&barriers);
+        record.topic.barriers.retain(|barrier| barrier.id != record.id);
         self.commit(self.purpose("abort"), record.without_growth(), Vec::new())
     }
 }

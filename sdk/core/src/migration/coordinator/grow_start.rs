@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     metadata::{MAX_SIZE, TopicMeta, name::TopicName, path},
-    migration::{Barrier, GrowRequest, Mode, Phase, Record, Versioned, Write, WriteOp},
+    migration::{Barrier, GrowRequest, Record, Write, WriteOp},
     stats::statistics::is_internal,
 };
 
@@ -42,9 +42,9 @@ impl Coordinator {
         }
         let requested = self.grow.as_ref().map(|request| request.id.as_str());
         let id = requested.or(self.memory.id.as_deref()).unwrap_or_default().to_owned();
-        let barrier = record.into_iter().flat_map(Record::barriers).find(|barrier| barrier.id == id);
+        let barrier = record.into_iter().flat_map(|it| &it.topic.barriers).find(|barrier| barrier.id == id);
         Ok(Step::Done(match barrier {
-            Some(barrier) => TaskOutcome::Moved { id, to: barrier.cluster },
+            Some(barrier) => TaskOutcome::Moved { id, to: barrier.cluster.clone() },
             None => TaskOutcome::Aborted { id, conflict: self.memory.conflict.clone() },
         }))
     }
@@ -101,8 +101,12 @@ impl Coordinator {
         if !refusals.is_empty() {
             return Ok(Step::Refused(refusals));
         }
-        let record =
-            self.first_record(request, now, entry, &last).with_growth(current, request.partitions, &last);
+        let record = Record {
+            topic_version: entry.version,
+            coordinator: self.settings.name.clone(),
+            started_at_ms: now.unix_ms,
+            ..last.next_growth(request, cluster, current)
+        };
         let ops = vec![
             state.record.put(path::migration(&self.topic), record.encode()),
             WriteOp::Check { path: path::topic(&self.topic), version: entry.version },
@@ -117,31 +121,6 @@ impl Coordinator {
         found.extend(state.routing_refusals(&self.topic, entry));
         found.extend(state.required_upgrades());
         found
-    }
-
-    fn first_record(
-        &self,
-        request: &GrowRequest,
-        now: Now,
-        entry: &Versioned<TopicMeta>,
-        last: &Record,
-    ) -> Record {
-        Record {
-            id: request.id.as_str().to_owned(),
-            phase: Phase::Prepare,
-            mode: Mode::grow(),
-            from: Some(entry.value.cluster.clone()),
-            to: Some(entry.value.cluster.clone()),
-            topic_version: entry.version,
-            legacy: request.accepts_unordered,
-            hold_limit_ms: u64::try_from(request.hold_limit.as_millis()).unwrap_or(u64::MAX),
-            coordinator: self.settings.name.clone(),
-            started_at_ms: now.unix_ms,
-            closed: last.closed.clone(),
-            past: last.past.clone(),
-            others: last.others.clone(),
-            ..Record::default()
-        }
     }
 }
 

@@ -78,7 +78,7 @@ use self::{
     context::{Decision, StepContext},
     memory::Memory,
 };
-use super::{GrowRequest, PastOutcome, Phase, Record, Versioned, Write, Written};
+use super::{GrowRequest, PastOutcome, Phase, Record, Terms, Versioned, Write, Written};
 use crate::metadata::{
     name::{GroupName, TopicName},
     path,
@@ -108,6 +108,7 @@ pub struct Coordinator {
     overrides: SafetyOverrides,
     settings: CoordinatorConfig,
     copy: copy::CopySettings,
+    terms: Terms,
     grow: Option<GrowRequest>,
     memory: Memory,
     without_offsets: Vec<GroupName>,
@@ -124,6 +125,7 @@ impl Coordinator {
             overrides: SafetyOverrides::default(),
             settings,
             copy: copy::CopySettings::default(),
+            terms: Terms::default(),
             grow: None,
             memory: Memory::default(),
             without_offsets: Vec::new(),
@@ -138,6 +140,11 @@ impl Coordinator {
     pub fn with(mut self, overrides: SafetyOverrides) -> Self {
         self.overrides = overrides;
         self
+    }
+
+    /// Sets the terms of a migration that this coordinator starts.
+    pub fn set_terms(&mut self, terms: Terms) {
+        self.terms = terms;
     }
 
     /// Lets these groups switch to the target without committing or checking their start offsets there.
@@ -234,8 +241,8 @@ impl Coordinator {
         state: &'a ObservedState,
         waited: Duration,
     ) -> StartContext<'a> {
-        let Self { copy, topic, settings, .. } = self;
-        StartContext { copy: *copy, topic, settings, now, state, request, waited }
+        let Self { copy, topic, settings, terms, .. } = self;
+        StartContext { copy: *copy, topic, settings, now, state, request, terms, waited }
     }
 
     fn while_idle(&mut self, now: Now, state: &ObservedState) -> Step {
@@ -273,7 +280,7 @@ impl Coordinator {
             Task::Move(request) => Some(request.id.as_str()),
             Task::Resume | Task::Abort => self.memory.id.as_deref(),
         };
-        let past = record.past.iter().find(|past| Some(past.id.as_str()) == request)?;
+        let past = record.topic.past.iter().find(|past| Some(past.id.as_str()) == request)?;
         let id = past.id.clone();
         match past.outcome {
             PastOutcome::Aborted => Some(TaskOutcome::Aborted { id, conflict: self.memory.conflict.clone() }),

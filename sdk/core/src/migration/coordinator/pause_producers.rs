@@ -44,7 +44,7 @@ impl StepContext<'_> {
     fn try_cutover(&self, memory: &mut Memory) -> Decision {
         // This is the last moment at which a client that has registered since `prepare` can be refused.
         wait_for_all(self.state.required_upgrades())?;
-        if let Some(growth) = self.migration().growth() {
+        if let Some(growth) = self.migration().growth {
             return self.store_barrier(growth, memory);
         }
         wait_for_all(self.group_conflicts(&[self.from]))?;

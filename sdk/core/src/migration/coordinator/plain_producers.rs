@@ -29,7 +29,7 @@ impl super::Coordinator {
 impl StepContext<'_> {
     /// Succeeds once the source has had no write for the period that the operator has asked for.
     pub(super) fn await_plain_producers(&self, memory: &mut Memory) -> Decision<()> {
-        let Some(period) = self.migration().awaits_producers() else { return Ok(()) };
+        let Some(period) = self.migration().terms.awaits_producers else { return Ok(()) };
         // Once any part of the fence is set, sends fail anyway.
         if self.is_forced()
             || without(Safeguard::AwaitedProducers)

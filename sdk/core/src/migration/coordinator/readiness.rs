@@ -12,7 +12,7 @@ use super::{
     memory::Memory,
     without,
 };
-use crate::migration::{Record, attempts::within_delivery_timeout, registration::RegistrationData};
+use crate::migration::{Record, record::within_delivery_timeout, registration::RegistrationData};
 
 /// Clients have at least this long to acknowledge. It leaves a held send the time to finish within a second.
 const MIN_LIMIT: Duration = Duration::from_millis(600);

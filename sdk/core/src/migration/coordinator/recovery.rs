@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     metadata::name::ClusterName,
-    migration::{Phase, Record, Versioned, rollback::Rollback},
+    migration::{Phase, Record, Rollback, Versioned},
 };
 
 /// The time that a configuration change normally needs to reach all leaders.
@@ -233,7 +233,7 @@ impl StepContext<'_> {
         let is_overdue = (is_releasing || matches!(failed, Step::Wait(_)))
             && is_failing(&failed)
             && (self.elapsed(memory) >= self.hold_limit() / 2
-                || self.migration().history_copy().is_some_and(|copy| copy.is_abandoned));
+                || self.migration().history_copy.is_some_and(|copy| copy.is_abandoned));
         if refusals.is_empty() && !is_overdue {
             return Ok(failed);
         }
@@ -289,10 +289,9 @@ impl StepContext<'_> {
             record = record.with_rollback(None);
             record.forget_fence(self.from);
         }
-        if let Some(mut plan) = record.fence_plan() {
+        if let Some(plan) = &mut record.fence_plan {
             // The next attempt validates the fence again before it pauses producers.
             (plan.chosen, plan.is_saved) = (None, false);
-            record.set_fence_plan(&plan);
         }
         if aborts {
             let cause = memory.recovery.cause.clone();
@@ -357,7 +356,7 @@ impl StepContext<'_> {
 
     /// Every coordinator saves the source's settings in the record before it closes the source.
     fn may_have_closed_source(&self) -> bool {
-        self.migration().closed.previous.contains_key(self.from)
+        self.migration().topic.previous_limits.contains_key(self.from)
     }
 
     fn has_opened_target(&self) -> Decision<bool> {

@@ -302,7 +302,7 @@ impl StoppedMigration {
             _ => format!("producers write to {from}"),
         };
         let downgrade =
-            if record.is_downgraded() { format!("; {}", Warning::Downgraded) } else { String::new() };
+            if record.is_downgraded { format!("; {}", Warning::Downgraded) } else { String::new() };
         Self {
             topic: topic.clone(),
             state: format!("the migration stopped in phase {}; {traffic}{downgrade}", record.phase),

@@ -77,7 +77,7 @@ impl StepContext<'_> {
     fn accepts_writers(&self) -> bool {
         let record = self.migration();
         record.legacy
-            || record.awaits_producers().is_some()
+            || record.terms.awaits_producers.is_some()
             || (record.accepts(Risk::StrandedProducers) && !record.mode.is_grow())
     }
 

@@ -169,7 +169,11 @@ pub fn standby_of<'a>(entry: &'a TopicMeta, record: Option<&'a Record>) -> Optio
     // An aborted migration to a cluster that the topic has left before was a failback.
     let is_aborted_failback = |record: &Record| {
         record.was_closed
-            && record.past.last().is_some_and(|it| it.id == record.id && it.outcome == PastOutcome::Aborted)
+            && record
+                .topic
+                .past
+                .last()
+                .is_some_and(|it| it.id == record.id && it.outcome == PastOutcome::Aborted)
     };
     let record = record.filter(|record| is_automatic(entry, record) || is_aborted_failback(record))?;
     match (record.from.as_ref()?, record.to.as_ref()?) {
@@ -277,7 +281,8 @@ impl TopicSituation<'_> {
     /// The end time comes from another process's clock. One that is far ahead must not suspend failover, so the
     /// coordinator's own wait covers that case.
     fn is_cooling_down(&self) -> bool {
-        let Some((record, last)) = self.record.and_then(|record| Some((record, record.past.last()?))) else {
+        let Some((record, last)) = self.record.and_then(|record| Some((record, record.topic.past.last()?)))
+        else {
             return false;
         };
         let is_automatic = is_automatic(self.entry, record) && !without(Safeguard::CoolDown);
@@ -343,8 +348,7 @@ mod tests {
     }
 
     fn ended(from: &str, to: &str, outcome: PastOutcome) -> Record {
-        let past = vec![FinishedMigration { id: "m".to_owned(), outcome, ended_at_ms: 0 }];
-        Record { past, ..record(from, to, Phase::Idle) }
+        record(from, to, Phase::Closing).ended(outcome, 0)
     }
 
     #[test]
@@ -363,7 +367,7 @@ mod tests {
     #[test]
     fn a_dead_standby_is_reported_during_a_cool_down() {
         let mut recent = ended("b", "a", PastOutcome::Moved);
-        recent.past[0].ended_at_ms = 999_000;
+        recent.topic.past[0].ended_at_ms = 999_000;
         assert_eq!(decision("a", &recent, "", 5), Decision::Unprotected(Obstacle::CoolDown));
         let unavailable = Obstacle::StandbyUnavailable(name("b"));
         assert_eq!(decision("a", &recent, "b", 5), Decision::Unprotected(unavailable));

@@ -50,13 +50,13 @@ impl Route {
     /// Combines the nodes of a topic whose entry names `cluster`.
     pub fn new(cluster: ClusterName, record: &Record, offsets: &CutoverOffsets, history: &History) -> Self {
         // A migration that is forced ends its copy early.
-        let is_copied = record.history_copy().is_some() && record.mode != Mode::Forced;
+        let is_copied = record.history_copy.is_some() && record.mode != Mode::Forced;
         let arrival = |id: &str, from: &ClusterName, to: &ClusterName, start: &[i64]| Arrival {
             id: id.to_owned(),
             from: from.clone(),
             to: to.clone(),
             start: start.to_vec(),
-            has_history_copy: id == record.id && record.history_copy().is_some(),
+            has_history_copy: id == record.id && record.history_copy.is_some(),
             copied_to: if is_copied && id == record.id && id == offsets.id {
                 offsets.drain_to.clone()
             } else {

@@ -17,8 +17,8 @@ use crate::{
     migration::{
         AckedRanges, Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, Coordinator,
         CoordinatorConfig, DeletionLock, GroupMembers, MigrationRequest, NodeState, Now, ObservedState,
-        PartitionEnds, PartitionRequest, Phase, Refusal, Safeguard, SafetyOverrides, Step, Task, TopicAccess,
-        TopicFacts, Versioned, Write, WriteState, Written,
+        PartitionEnds, PartitionRequest, Phase, Refusal, Safeguard, SafetyOverrides, Step, Task, Terms,
+        TopicAccess, TopicFacts, Versioned, Write, WriteState, Written,
         coordinator::{Overrides, Remedy},
         without,
     },
@@ -261,7 +261,9 @@ impl Scenario {
             source_is_dead: state.down,
             ..SafetyOverrides::default()
         };
-        let coordinator = Coordinator::new(topic_name(), task, settings).with(overrides);
+        let mut coordinator = Coordinator::new(topic_name(), task, settings).with(overrides);
+        let awaits_producers = self.awaits_producers.then_some(QUIET_PERIOD);
+        coordinator.set_terms(Terms { awaits_producers, ..Terms::default() });
         let coordinator = if self.fence.is_some() { coordinator.choosing_fence(None) } else { coordinator };
         let is_first = state.record().is_none();
         let coordinator =
@@ -299,9 +301,6 @@ impl Scenario {
                 self.decide(state, who, observed);
             }
             Step::Look(queries) => actor.stage = Stage::Looks(Box::new((observed, queries))),
-            Step::Commit(write) if self.awaits_producers => {
-                actor.stage = Stage::Commits(write.awaiting_producers(&topic_name(), QUIET_PERIOD));
-            }
             Step::Commit(write) => actor.stage = Stage::Commits(write),
             Step::Broker { action, record_version } => actor.stage = Stage::Acts(action, record_version),
             // A running group never passes a gap that cannot be checked. The operator grants the right or skips the group.

@@ -10,7 +10,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use crate::{
     metadata::{Format, TopicMeta, name::ClusterName},
     migration::{
-        FinishedMigration, Mode, Now, PastOutcome, Phase, Record, Safeguard,
+        FinishedMigration, Mode, Now, PastOutcome, Phase, Record, Safeguard, TopicState,
         failover::{
             ClientReport, Decision, FailoverPolicy, Probe, ProbeOutcome, ProducerReport, Readiness,
             Reporting, Sends, StandbyAccess, StandbyCheck, TopicSituation, TrialResult, Votes, WriteHealth,
@@ -252,7 +252,7 @@ impl State {
             from: Some(name(1 - migration.to)),
             to: Some(name(migration.to)),
             coordinator: if migration.is_by_controller { mark_as_controller("one") } else { String::new() },
-            past: ended_at.map(past).into_iter().collect(),
+            topic: TopicState { past: ended_at.map(past).into_iter().collect(), ..TopicState::default() },
             ..Record::default()
         })
     }

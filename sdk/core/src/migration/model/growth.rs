@@ -66,7 +66,7 @@ impl State {
     }
 
     pub(super) fn has_grown(&self) -> bool {
-        self.record().is_some_and(|record| !record.value.barriers().is_empty())
+        self.record().is_some_and(|record| !record.value.topic.barriers.is_empty())
     }
 
     /// Checks a write of the record that starts, advances or ends a partition increase.
@@ -76,19 +76,23 @@ impl State {
         match (&was.phase, &is.phase) {
             (Idle, Prepare) => {}
             (_, Idle) => {
-                let growth = was.growth().expect("a partition increase");
+                let growth = was.growth.expect("a partition increase");
                 let is_added = broker.logs.len() > growth.before || broker.requested.is_some();
-                let has_barrier = is.barriers().iter().any(|barrier| barrier.id == was.id);
+                let has_barrier = is.topic.barriers.iter().any(|barrier| barrier.id == was.id);
                 if is_added && !has_barrier {
                     self.record_violation(NO_BARRIER);
                 }
-                if is.mode.is_grow() || is.closed != was.closed || is.past != was.past {
+                if is.mode.is_grow()
+                    || is.closed != was.closed
+                    || is.topic.previous_limits != was.topic.previous_limits
+                    || is.topic.past != was.topic.past
+                {
                     self.record_violation("a partition increase did not restore the record");
                 }
             }
             _ if was.id != is.id => self.record_violation("a write for one migration took effect on another"),
             (Fence, Cut) => {
-                let (barrier, at) = (is.barriers().pop().expect("just written"), self.topic_on());
+                let (barrier, at) = (is.topic.barriers.last().expect("just written"), self.topic_on());
                 if self.producers.iter().any(|producer| producer.has_acked_above(at, &barrier.offsets)) {
                     self.record_violation(BELOW_ACKED);
                 }

@@ -166,7 +166,7 @@ impl State {
         let (Some(from), Some(to)) = (was.from.as_ref().map(index), was.to.as_ref().map(index)) else {
             return;
         };
-        let stays = is.past.last().is_some_and(|past| past.outcome == PastOutcome::Aborted);
+        let stays = is.topic.past.last().is_some_and(|past| past.outcome == PastOutcome::Aborted);
         if stays && was.was_closed && !self.brokers[to].closed {
             self.record_violation("an aborted migration left the target open after reopening it");
         }

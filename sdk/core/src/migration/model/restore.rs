@@ -89,12 +89,12 @@ impl State {
         let (record, now) = (&mut self.registry.record, u64::from(self.clock));
         (record.id, record.started_at_ms) = (format!("m{now}"), now);
         (record.from, record.to) = (Some(name(self.home)), Some(name(to)));
-        record.past.push(FinishedMigration {
+        record.topic.past.push(FinishedMigration {
             id: record.id.clone(),
             outcome: PastOutcome::Moved,
             ended_at_ms: now,
         });
-        record.closed.previous.insert(name(self.home), None);
+        record.topic.previous_limits.insert(name(self.home), None);
         record.forget_fence(&name(to));
         (self.is_fenced[self.home], self.is_fenced[to], self.home) = (true, false, to);
         self.migrations += 1;
@@ -107,7 +107,7 @@ impl State {
         let (Producer { known, is_keeping }, found) = (&mut self.producers[index], &self.registry);
         let (ours, theirs) = (name(known.cluster), name(found.cluster));
         // A record is never deleted, and each migration writes it.
-        let has_lost_migrations = found.record.past.len() < known.record.past.len();
+        let has_lost_migrations = found.record.topic.past.len() < known.record.topic.past.len();
         let has_gone_back = *is_keeping
             || is_older(known.entry, found.entry, false)
             || (has_lost_migrations && !crate::migration::without(Safeguard::ComparedVersions));

@@ -181,7 +181,8 @@ impl State {
     /// for which the protocol guarantees nothing.
     pub(super) fn is_unmoved(&self) -> bool {
         let record = self.record();
-        let has_moved = |record: &Record| record.past.iter().any(|past| past.outcome == PastOutcome::Moved);
+        let has_moved =
+            |record: &Record| record.topic.past.iter().any(|past| past.outcome == PastOutcome::Moved);
         record.is_none_or(|record| {
             let phase = &record.value.phase;
             !has_moved(&record.value) && (*phase == Phase::Idle || phase.is_before_the_flip())

@@ -51,7 +51,7 @@ pub fn may_follow(
 fn agrees(known: RouteView<'_>, offered: RouteView<'_>) -> bool {
     let (cluster, ours, theirs) = (known.cluster, known.record, offered.record);
     // Such a migration would pause the producers again, and could cut over to a copy that is closed by now.
-    let has_ended = ours.past.iter().any(|past| past.id == theirs.id)
+    let has_ended = ours.topic.past.iter().any(|past| past.id == theirs.id)
         || (ours.has_seen_growth(&theirs.id) && ours.id != theirs.id);
     let repeats_migration = theirs.is_running() && has_ended;
     // A group that still reads the source would forget that the producers have left it.
@@ -67,8 +67,9 @@ fn agrees(known: RouteView<'_>, offered: RouteView<'_>) -> bool {
 /// entry does not count, because it may have kept a cluster that came from the backup.
 fn is_decided_later(offered: RouteView<'_>, known_until_ms: u64) -> bool {
     let record = offered.record;
-    let is_repaired = record.repaired_at_ms() > known_until_ms && !without(Safeguard::RepairTime);
+    let is_repaired = record.topic.repaired_at_ms > known_until_ms && !without(Safeguard::RepairTime);
     let has_migrated = record
+        .topic
         .past
         .iter()
         .any(|past| past.outcome == PastOutcome::Moved && past.ended_at_ms > known_until_ms);

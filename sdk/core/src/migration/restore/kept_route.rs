@@ -69,7 +69,7 @@ impl KeptRoute {
 
     /// Returns what this route says about the topic's cluster.
     pub fn claim(&self) -> Claim {
-        let record = self.node(&path::migration(&self.topic), Record::parse).unwrap_or_default();
+        let record = self.node(&path::migration(&self.topic), Record::parse_for_client).unwrap_or_default();
         // A gray release sends only some clients to the route's cluster.
         let of_group = self.group_entry().and_then(|entry| Some(entry.for_topic(&self.topic)?.cluster));
         let of_entry = self.topic_entry().map(|entry| entry.cluster).or(of_group);

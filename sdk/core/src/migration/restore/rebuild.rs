@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{CopyEvidence, CopyState, Evidence, GroupEvidence, REPAIRED_AT};
+use super::{CopyEvidence, CopyState, Evidence, GroupEvidence};
 use crate::{
     metadata::{
         name::{ClusterName, GroupName, TopicName},
         path,
     },
     migration::{
-        CopyNote, CutoverOffsets, FinishedMigration, GroupKind, GroupRecord, GroupState, History, Mode,
-        OtherFields, PastCutoverOffsets, PastOutcome, Phase, Record,
+        CopyNote, CutoverOffsets, GroupKind, GroupRecord, GroupState, History, Mode, OtherFields,
+        PastCutoverOffsets, PastOutcome, Phase, Record,
     },
 };
 
@@ -76,7 +76,7 @@ pub fn rebuild(evidence: &Evidence, home: &ClusterName, id: &str, now_ms: u64) -
         builder.settle_migration();
         builder.note_copies();
     }
-    builder.repair.record.others.set(REPAIRED_AT, Some(now_ms.into()));
+    builder.repair.record.topic.repaired_at_ms = now_ms;
     builder.repair
 }
 
@@ -210,32 +210,20 @@ impl Builder<'_> {
 
     /// Replaces the record by that of a migration from `source`, of which no record was left.
     fn begin(&mut self, source: &ClusterName) {
-        let last = std::mem::take(&mut self.repair.record);
-        let plan = last.fence_plan().filter(|_| last.from.as_ref() == Some(source));
-        let mut record = Record {
-            id: self.id.to_owned(),
+        let last = &self.repair.record;
+        self.repair.record = Record {
             phase: Phase::Drain,
-            from: Some(source.clone()),
-            to: Some(self.home.clone()),
             coordinator: COORDINATOR.to_owned(),
             started_at_ms: self.now_ms,
-            past: last.past.clone(),
-            others: last.others.clone(),
-            ..Record::default()
+            // The operator may have chosen to leave this source without a fence.
+            fence_plan: last.fence_plan.clone().filter(|_| last.from.as_ref() == Some(source)),
+            ..last.next_migration(self.id, source, self.home)
         };
-        record.closed.previous.clone_from(&last.closed.previous);
-        // The operator may have chosen to leave this source without a fence.
-        if let Some(plan) = plan {
-            record.set_fence_plan(&plan);
-        }
-        self.repair.record = record.without_retirements().with_origins(Some(&last));
     }
 
     fn end(&mut self, outcome: PastOutcome) {
         let record = &mut self.repair.record;
-        *record = Record { phase: Phase::Idle, tail: None, ..record.clone().with_rollback(None) };
-        record.past.push(FinishedMigration { id: record.id.clone(), outcome, ended_at_ms: self.now_ms });
-        record.past.drain(..record.past.len().saturating_sub(Record::MAX_PAST));
+        *record = record.ended(outcome, self.now_ms).with_rollback(None);
         if let (PastOutcome::Moved, Some(from), Some(to)) = (outcome, record.from.clone(), record.to.clone())
         {
             let id = record.id.clone();
@@ -345,7 +333,10 @@ impl Builder<'_> {
         let record = &mut self.repair.record;
         if !record.has_fenced(cluster) {
             let config = copy.fence.as_ref().and_then(|fence| fence.config.as_ref());
-            record.closed.previous.insert(cluster.clone(), config.and_then(|it| it.previous_limit.clone()));
+            record
+                .topic
+                .previous_limits
+                .insert(cluster.clone(), config.and_then(|it| it.previous_limit.clone()));
             record.set_write_fence(cluster, copy.fence.as_ref());
             record.closed.from |= !record.is_running() && record.from.as_ref() == Some(cluster);
         }

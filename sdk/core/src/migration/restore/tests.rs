@@ -2,8 +2,8 @@ use std::collections::BTreeMap;
 
 use super::*;
 use crate::{
-    metadata::name::{GroupName, TopicName},
-    migration::{FinishedMigration, GroupState, Mode, PastOutcome},
+    metadata::name::{ClusterName, GroupName, TopicName},
+    migration::{FinishedMigration, GroupState, Mode, PastOutcome, Phase, Record, TopicState},
 };
 
 const NOW: u64 = 9_000;
@@ -24,7 +24,10 @@ fn migration(phase: Phase) -> Record {
         to: Some(name("b")),
         tail: (phase == Phase::Closing).then(|| name("a")),
         started_at_ms: 1_000,
-        past: Vec::from_iter((phase == Phase::Idle).then_some(past)),
+        topic: TopicState {
+            past: Vec::from_iter((phase == Phase::Idle).then_some(past)),
+            ..TopicState::default()
+        },
         phase,
         ..Record::default()
     }

@@ -61,9 +61,7 @@ impl ClientTarget {
     /// Returns the offsets after the history that the last migration copied to the cluster.
     pub fn start_after_copy(&self) -> Option<StartRule> {
         let record = &self.route.moving.as_ref()?.record.value;
-        record
-            .history_copy()
-            .filter(|_| !record.is_copying() && record.to.as_ref() == Some(self.cluster()))?;
+        record.history_copy.filter(|_| !record.is_copying() && record.to.as_ref() == Some(self.cluster()))?;
         Some(StartRule { tag: record.tag()?, start_at: self.arrival_offsets(), aborted: record.aborted() })
     }
 

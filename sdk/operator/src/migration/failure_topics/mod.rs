@@ -94,7 +94,7 @@ impl Covered {
         let overrides = match &self.stage {
             Stage::NotStarted => {
                 let mut options = recorded_options(record)?;
-                options.copies_history = record.history_copy().is_some() && !overrides.source_is_dead;
+                options.copies_history = record.history_copy.is_some() && !overrides.source_is_dead;
                 let options = if overrides.source_is_dead { options.mode(Mode::Forced) } else { options };
                 return Some(Action::Start(Box::new(
                     self.topic.options(&options.permits(overrides.clone())),
@@ -166,7 +166,7 @@ fn recorded_options(record: &Record) -> Option<MigrationOptions> {
     let options = MigrationOptions::to(record.to.clone()?)
         .mode(if is_back { Mode::Ordered } else { record.mode.clone() })
         .hold_limit(Duration::from_millis(record.requested_hold_limit_ms()));
-    let options = record.awaits_producers().into_iter().fold(options, MigrationOptions::await_producers);
+    let options = record.terms.awaits_producers.into_iter().fold(options, MigrationOptions::await_producers);
     let accepted = RISKS.into_iter().filter(|risk| record.accepts(*risk));
     let options = accepted.fold(options, MigrationOptions::accept);
     let options = match record.chosen_fence(record.from.as_ref()?) {

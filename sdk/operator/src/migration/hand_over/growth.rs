@@ -91,7 +91,7 @@ impl Inquiry<'_> {
             return Ok(None);
         };
         let record = store::read(shared, path::migration(topic), Record::parse).await?;
-        Ok(record.is_none_or(|it| it.value.growth().is_none()).then_some(due))
+        Ok(record.is_none_or(|it| it.value.growth.is_none()).then_some(due))
     }
 
     /// Commits offset 0 on the new partitions for the groups that [`note_growth`](Self::note_growth) has

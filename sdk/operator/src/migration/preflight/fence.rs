@@ -233,7 +233,7 @@ pub(super) async fn target_fence(context: &Context<'_>) -> Option<Check> {
         _ => return None,
     }
     let is_ours =
-        recorded.is_some() || record.is_some_and(|record| record.closed.previous.contains_key(*target));
+        recorded.is_some() || record.is_some_and(|record| record.topic.previous_limits.contains_key(*target));
     if let Some(limit) = limit.filter(|limit| !is_ours && *limit != "0") {
         return Some(Check::block(
             FENCE,

@@ -75,7 +75,7 @@ pub(in crate::migration) async fn run(
         return (preflight, None);
     }
 
-    let options = MigrationOptions::to(cluster.clone()).mode(Mode::grow());
+    let options = MigrationOptions::to(cluster.clone()).mode(Mode::Grow);
     let options = &grow.accepted_risks.iter().copied().fold(options, MigrationOptions::accept);
     let batch = DrainCache::default();
     let context = &Context::new(shared, topic, cluster, options, &state, &batch);

@@ -111,7 +111,7 @@ async fn without_copy(context: &Context<'_>) -> Check {
 
 async fn aborted_copy(context: &Context<'_>) -> Option<Check> {
     let last = context.state.migration()?;
-    last.history_copy().filter(|_| last.was_aborted(&last.id) && last.to.as_ref() == Some(context.target))?;
+    last.history_copy.filter(|_| last.was_aborted(&last.id) && last.to.as_ref() == Some(context.target))?;
     context.topic_on(context.target)?;
     retained(context, context.target).await.ok().filter(|count| *count > 0)?;
     let detail = format!(

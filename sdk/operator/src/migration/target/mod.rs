@@ -272,7 +272,7 @@ fn remove_fence(
     let saved = record.and_then(|record| record.write_fence(cluster)?.config);
     let (limit, compression) = match saved {
         Some(saved) => (saved.previous_limit, saved.previous_compression),
-        None => (record.and_then(|record| record.closed.previous.get(cluster)?.clone()), None),
+        None => (record.and_then(|record| record.topic.previous_limits.get(cluster)?.clone()), None),
     };
     let is_limit_only =
         ConfigFence::matches(config.settings.get(ConfigFence::LIMIT).map(String::as_str), None);

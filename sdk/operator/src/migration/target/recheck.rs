@@ -21,11 +21,8 @@ pub(in crate::migration) async fn recheck(
         return Ok(());
     }
     let checks = TargetTopic { clusters, topic, source, target, state }.check_existing(false).await;
-    let when = if record.history_copy().is_some() {
-        "If the target has removed copied records"
-    } else {
-        "Otherwise"
-    };
+    let when =
+        if record.history_copy.is_some() { "If the target has removed copied records" } else { "Otherwise" };
     let block = |check: Check| {
         let fix = check.advice();
         let remedy = format!(

@@ -307,7 +307,7 @@ async fn a_failback_is_ordered_and_is_aborted_if_its_target_dies() {
     deployment.change("a", |topic| topic.is_down = false);
     controller.until_topic("a", FailoverState::Unprotected).await;
     let record = deployment.record().await.unwrap();
-    let outcomes: Vec<_> = record.past.iter().map(|past| past.outcome).collect();
+    let outcomes: Vec<_> = record.topic.past.iter().map(|past| past.outcome).collect();
     assert_eq!(outcomes, [PastOutcome::Moved, PastOutcome::Aborted, PastOutcome::Moved]);
     assert_eq!(record.mode, Mode::Ordered);
     deployment.assert_on("a", "b").await;

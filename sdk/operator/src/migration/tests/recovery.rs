@@ -155,7 +155,7 @@ async fn closed_during_rollback() -> Deployment {
 
 async fn has_saved_fence(deployment: &Deployment) -> bool {
     let record = deployment.admin().migration(&topic("orders")).await.unwrap().unwrap();
-    record.closed.previous.contains_key(&cluster("a"))
+    record.topic.previous_limits.contains_key(&cluster("a"))
 }
 
 #[tokio::test(start_paused = true)]
@@ -224,7 +224,7 @@ async fn assert_copy_is_abandoned(kind: FailureKind, end_offsets_fail: bool) {
     await_progress(&mut run, |progress| matches!(progress.phase, Phase::Settle | Phase::Drain)).await;
     assert_eq!(deployment.admin().topic(&orders).await.unwrap().cluster, cluster("b"));
     let record = deployment.admin().migration(&orders).await.unwrap().unwrap();
-    assert!(record.history_copy().unwrap().is_abandoned);
+    assert!(record.history_copy.unwrap().is_abandoned);
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ pub(super) const NAME: &str = "history";
 
 /// Only warns, because waiting cannot change the result. The caller decides whether the warning is a failure.
 pub(super) async fn check(migration: &Migration<'_>) -> Option<Check> {
-    let (copy, source) = (migration.record.history_copy()?, migration.source);
+    let (copy, source) = (migration.record.history_copy?, migration.source);
     let incomplete = |reason: String| {
         let remedy = Remedy::KeepSource { source: source.clone(), then_accept: Risk::HistoryLoss };
         Some(Check::warn(NAME, format!("the copied history is incomplete: {reason}"), remedy))

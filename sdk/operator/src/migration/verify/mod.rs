@@ -299,7 +299,11 @@ impl<'a> Migration<'a> {
 
     /// Whether it has ended with the topic on the target.
     fn has_moved(&self) -> bool {
-        self.record.past.iter().any(|past| past.id == self.record.id && past.outcome == PastOutcome::Moved)
+        self.record
+            .topic
+            .past
+            .iter()
+            .any(|past| past.id == self.record.id && past.outcome == PastOutcome::Moved)
     }
 
     /// Returns a failure if the topic's entry no longer names the target.
@@ -316,7 +320,7 @@ impl<'a> Migration<'a> {
             target: target.clone(),
             checks: vec![Check::block(TOPIC_ENTRY, detail, remedy)],
             missing: self.state.groups.keys().cloned().collect(),
-            is_downgraded: self.record.is_downgraded(),
+            is_downgraded: self.record.is_downgraded,
         })
     }
 
@@ -375,7 +379,7 @@ impl<'a> Migration<'a> {
             target: self.target.clone(),
             checks,
             missing,
-            is_downgraded: self.record.is_downgraded(),
+            is_downgraded: self.record.is_downgraded,
         }
     }
 }

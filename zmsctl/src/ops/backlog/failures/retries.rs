@@ -243,7 +243,7 @@ async fn migrated_records(
         if !hosts.active.contains(cluster) && hosts.all.contains(cluster) {
             return Ok(MigratedEnds::WholeLog);
         }
-        if record.to.as_ref() != Some(cluster) || record.history_copy().is_none() {
+        if record.to.as_ref() != Some(cluster) || record.history_copy.is_none() {
             return Ok(MigratedEnds::None);
         }
         // The reader starts behind the copied history, and may not have an offset there yet.

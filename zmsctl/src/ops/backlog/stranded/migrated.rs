@@ -83,7 +83,7 @@ pub(crate) async fn read_migrated_ends(
 }
 
 pub(crate) fn migrated_ends(record: &Record, history: &History) -> BTreeMap<ClusterName, MigratedEnds> {
-    let closed = record.closed.previous.keys().map(|cluster| (cluster.clone(), MigratedEnds::WholeLog));
+    let closed = record.topic.previous_limits.keys().map(|cluster| (cluster.clone(), MigratedEnds::WholeLog));
     let mut ends: BTreeMap<_, _> = closed.collect();
     for past in history.moves.iter().cloned() {
         let left = match [past.final_to, past.drain_to].into_iter().find(|offsets| !offsets.is_empty()) {
@@ -93,8 +93,7 @@ pub(crate) fn migrated_ends(record: &Record, history: &History) -> BTreeMap<Clus
         ends.extend(left.map(|left| (past.from, left)));
     }
     // The records of an aborted history copy are duplicates.
-    let aborted_copy =
-        record.history_copy().and(record.to.clone()).filter(|_| record.was_aborted(&record.id));
+    let aborted_copy = record.history_copy.and(record.to.clone()).filter(|_| record.was_aborted(&record.id));
     ends.extend(aborted_copy.map(|target| (target, MigratedEnds::WholeLog)));
     ends
 }

@@ -135,7 +135,7 @@ fn row(topic: &TopicName, record: &MigrationRecord) -> MigrationRow {
 }
 
 fn last_finished(topic: &TopicName, record: &MigrationRecord) -> Option<FinishedRow> {
-    let past = record.past.iter().find(|past| past.id == record.id && record.from != record.to)?;
+    let past = record.topic.past.iter().find(|past| past.id == record.id && record.from != record.to)?;
     Some(FinishedRow::new(topic, (&record.from, &record.to), past.outcome, past.ended_at_ms))
 }
 

@@ -112,7 +112,7 @@ impl Examiner<'_> {
                 // A migration that is resumed keeps its options.
                 let prospect = if record.is_running() {
                     let fence = record.write_fence(self.cluster).map(|fence| fence.kind());
-                    Prospect { fence, copies_history: record.history_copy().is_some() }
+                    Prospect { fence, copies_history: record.history_copy.is_some() }
                 } else {
                     prospect
                 };

@@ -246,7 +246,7 @@ impl Walk<'_> {
 
     fn wanted(&self, path: &str, data: &[u8], current: &[Acl]) -> Vec<Acl> {
         let may_pause = parent(path) == Some(MIGRATIONS)
-            && Record::parse(path, data).is_ok_and(|it| {
+            && Record::parse_for_client(path, data).is_ok_and(|it| {
                 it.is_some_and(|record| matches!(record.phase, Phase::Prepare | Phase::Fence))
             });
         let mut acl = self.identities.acl(path, if may_pause { Permission::WRITE } else { Permission::NONE });

@@ -14,9 +14,7 @@ use super::{
     without,
 };
 use crate::{
-    migration::{
-        CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase, rollback::Rollback,
-    },
+    migration::{CopyError, CopyOffsets, CopyOrder, CopyOutcome, HistoryCopy, Mode, Phase, Rollback},
     text::plural,
 };
 
@@ -81,7 +79,7 @@ impl StepContext<'_> {
     /// Returns a step of the copy that replaces the phase's own.
     pub(super) fn copy_step(&self, memory: &mut Memory) -> Decision<Option<Step>> {
         (memory.copy.order, memory.copy.claiming) = (None, None);
-        let Some(copy) = self.migration().history_copy() else { return Ok(None) };
+        let Some(copy) = self.migration().history_copy else { return Ok(None) };
         if !self.migration().is_copying() {
             if let Some(step) = self.complete_remaining_groups() {
                 return Ok(Some(step));
@@ -144,7 +142,7 @@ impl StepContext<'_> {
         let unless_refused = |step: Decision, memory: &Memory| {
             Some(step.unwrap_or_else(|early| early)).filter(|step| memory.recovery.blocking(step).is_empty())
         };
-        let copy = self.migration().history_copy()?;
+        let copy = self.migration().history_copy?;
         let has_failed = matches!(
             memory.copy.copier,
             Copier::Fenced | Copier::Failed(CopyError::Refused(_) | CopyError::Invalid(_))
@@ -209,7 +207,7 @@ impl StepContext<'_> {
 
     /// Returns the offsets of this coordinator's copier once it is open and no other copier can write.
     fn own_copier(&self, memory: &mut Memory) -> Decision<CopyOffsets> {
-        let copy = self.migration().history_copy().unwrap_or_default();
+        let copy = self.migration().history_copy.unwrap_or_default();
         self.state.ask([self.from, self.to].map(BrokerQuery::ends).into())?;
         let source = self.state.ends(self.from)?;
         let (from_count, to_count) = (source.len(), self.state.ends(self.to)?.len());

@@ -1,20 +1,16 @@
-//! Decides whether the topic of a given name on a cluster is ours.
+//! What the record says about the topic's copy on each cluster: its write fence, its owner and its deletion.
 //!
-//! A name proves nothing, because other teams share the clusters. The routes, the write fence, the offsets of
-//! past migrations and those of our groups prove most cases. A [`CopyNote`] in the record covers the rest.
+//! A name does not prove that a copy is ours, because other teams share the clusters. The routes, the write
+//! fence, the offsets of past migrations and those of our groups prove most cases. A [`CopyNote`] covers the rest.
 
-use super::{History, Record};
-use crate::metadata::{
-    json_tree::{Map, Value, object},
-    name::ClusterName,
+use super::Record;
+use crate::{
+    metadata::name::ClusterName,
+    migration::{ConfigFence, FenceKind, History, SealFence, WriteFence},
 };
 
-const FIELD: &str = "copies";
-/// Apart from the notes, because earlier releases replace a whole note.
-const RETIREMENTS: &str = "retirements";
-
 /// A command's note about the topic on one cluster.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub enum CopyNote {
     /// We have created it, or an operator has named it as ours. It has Kafka's topic id if the brokers have
     /// one.
@@ -55,6 +51,87 @@ pub struct CopyFacts {
 }
 
 impl Record {
+    /// The fence that a migration has set on `cluster`, or was about to set. `None` also for a topic that was
+    /// closed by its size limit alone, which only [`previous_limits`](super::TopicState::previous_limits) shows.
+    pub fn write_fence(&self, cluster: &ClusterName) -> Option<WriteFence> {
+        self.topic.fences.get(cluster).cloned()
+    }
+
+    /// Returns whether a migration has set a write fence on `cluster` that no command has removed.
+    pub fn has_fenced(&self, cluster: &ClusterName) -> bool {
+        let recorded = self.write_fence(cluster).map(|fence| fence != WriteFence::default());
+        recorded.unwrap_or_else(|| self.topic.previous_limits.contains_key(cluster))
+    }
+
+    /// The kind of fence that this migration has chosen for `cluster`.
+    pub fn chosen_fence(&self, cluster: &ClusterName) -> Option<FenceKind> {
+        let (chosen_for, fence) = self.fence_plan.as_ref()?.chosen.as_ref()?;
+        (chosen_for == cluster).then(|| fence.kind())
+    }
+
+    /// The fence that a completed migration has left on its source. `None` if the operator ended the migration before the
+    /// fence was confirmed.
+    pub fn source_fence(&self) -> Option<FenceKind> {
+        let source = self.from.as_ref()?;
+        if self.closed.from {
+            return Some(match self.write_fence(source) {
+                Some(WriteFence { seal: Some(SealFence { is_sealed: false, .. }), .. }) => {
+                    FenceKind::Unfenced
+                }
+                fence => fence.map_or(FenceKind::Config, |fence| fence.kind()),
+            });
+        }
+        (!self.topic.previous_limits.contains_key(source)).then_some(FenceKind::Unfenced)
+    }
+
+    /// Replaces a setting that reopening `cluster` would restore. Returns `false` if its fence does not use
+    /// it.
+    pub fn save_fenced_setting(&mut self, cluster: &ClusterName, name: &str, value: Option<&str>) -> bool {
+        let mut fence = self.write_fence(cluster);
+        let is_limit_only = fence.is_none() && self.topic.previous_limits.contains_key(cluster);
+        let value = value.map(str::to_owned);
+        match (name, fence.as_mut().and_then(|fence| fence.config.as_mut())) {
+            (ConfigFence::LIMIT, Some(config)) => config.previous_limit.clone_from(&value),
+            (ConfigFence::LIMIT, None) if is_limit_only => {}
+            (ConfigFence::COMPRESSION, Some(config)) if !config.is_limit_only => {
+                config.previous_compression.clone_from(&value);
+            }
+            _ => return false,
+        }
+        if name == ConfigFence::LIMIT {
+            self.topic.previous_limits.insert(cluster.clone(), value);
+        }
+        self.set_write_fence(cluster, fence.as_ref());
+        true
+    }
+
+    /// Records that `cluster` accepts writes again.
+    pub fn forget_fence(&mut self, cluster: &ClusterName) {
+        self.set_write_fence(cluster, None);
+        self.topic.previous_limits.remove(cluster);
+        self.closed.from &= self.from.as_ref() != Some(cluster);
+        self.closed.to &= self.to.as_ref() != Some(cluster);
+    }
+
+    pub(in crate::migration) fn set_write_fence(
+        &mut self,
+        cluster: &ClusterName,
+        fence: Option<&WriteFence>,
+    ) {
+        match fence {
+            Some(fence) => self.topic.fences.insert(cluster.clone(), fence.clone()),
+            None => self.topic.fences.remove(cluster),
+        };
+    }
+
+    /// Returns whether a migration has taken the topic from `cluster`, with or without a fence, and none has
+    /// brought it back.
+    pub fn has_left(&self, history: &History, cluster: &ClusterName) -> bool {
+        let mut moves = history.moves.iter().filter(|it| it.from != it.to && !self.was_aborted(&it.id));
+        let last = moves.rfind(|it| it.from == *cluster || it.to == *cluster);
+        self.has_fenced(cluster) || last.is_some_and(|last| last.from == *cluster)
+    }
+
     /// Returns the owner of the copy on `cluster`.
     pub fn owner(&self, history: Option<&History>, cluster: &ClusterName, facts: &CopyFacts) -> Owner {
         let note = self.copy_note(cluster);
@@ -62,7 +139,7 @@ impl Record {
             matches!(&note, Some(CopyNote::Adopted(id)) if id.is_none() || *id == facts.topic_id);
         let is_in_use = self.is_running() && self.from.iter().chain(&self.to).any(|it| it == cluster);
         let is_aborted_copy =
-            self.to.as_ref() == Some(cluster) && self.was_aborted(&self.id) && self.history_copy().is_some();
+            self.to.as_ref() == Some(cluster) && self.was_aborted(&self.id) && self.history_copy.is_some();
         let left = history.and_then(|history| history.left(cluster));
         let is_as_left = left.is_some_and(|past| past.final_to == facts.ends || past.drain_to == facts.ends);
         if facts.is_routed
@@ -88,75 +165,47 @@ impl Record {
         }
     }
 
-    /// Returns whether the copy on `cluster` was deleted. A migration by an earlier version may have left a
-    /// new one since, which its fence then shows.
+    /// Returns whether the copy on `cluster` was deleted. A fence shows that a migration has left a new one
+    /// there since.
     pub fn has_retired(&self, cluster: &ClusterName) -> bool {
         self.copy_note(cluster) == Some(CopyNote::Retired) && !self.has_fenced(cluster)
     }
 
     /// Returns how many copies on `cluster` were deleted, which tells its copies apart without topic ids.
     pub fn retirements(&self, cluster: &ClusterName) -> i64 {
-        self.others.get(RETIREMENTS).and_then(|all| all.get(cluster.as_str())?.as_i64()).unwrap_or(0)
+        self.topic.retirements.get(cluster).copied().unwrap_or(0)
     }
 
     /// Takes over the counts of `previous`, the record of a topic whose copies on `clusters` have been deleted.
     pub fn succeed<'a>(&mut self, previous: &Self, clusters: impl IntoIterator<Item = &'a ClusterName>) {
-        self.others.set(RETIREMENTS, previous.others.get(RETIREMENTS));
+        self.topic.retirements.clone_from(&previous.topic.retirements);
         clusters.into_iter().for_each(|cluster| self.count_retirement(cluster));
     }
 
     fn count_retirement(&mut self, cluster: &ClusterName) {
-        let mut counts: Map =
-            self.others.get(RETIREMENTS).and_then(|all| all.as_object().cloned()).unwrap_or_default();
-        counts.insert(cluster.to_string(), self.retirements(cluster).saturating_add(1).into());
-        self.others.set(RETIREMENTS, Some(Value::Object(counts)));
+        let count = self.topic.retirements.entry(cluster.clone()).or_default();
+        *count = count.saturating_add(1);
     }
 
     /// Returns the clusters that have a note.
     pub fn noted_clusters(&self) -> Vec<ClusterName> {
-        let notes = self.others.get(FIELD).and_then(|all| all.as_object().cloned()).unwrap_or_default();
-        notes.keys().filter_map(|name| ClusterName::new(name).ok()).collect()
+        self.topic.copy_notes.keys().cloned().collect()
     }
 
-    /// Returns the note about the copy on `cluster`, if it has one.
+    /// Returns the note about the copy on `cluster`, if there is one that this release understands.
     pub fn copy_note(&self, cluster: &ClusterName) -> Option<CopyNote> {
-        let notes = self.others.get(FIELD)?;
-        let note = notes.get(cluster.as_str())?;
-        match note.get("state")?.as_str()? {
-            "adopted" => {
-                Some(CopyNote::Adopted(note.get("topicId").and_then(Value::as_str).map(str::to_owned)))
-            }
-            "imported" => Some(CopyNote::Imported),
-            "retired" => Some(CopyNote::Retired),
-            _ => None,
-        }
+        self.topic.copy_notes.get(cluster)?.clone()
     }
 
-    /// Sets or removes the note about the copy on `cluster`, and counts a new retirement.
+    /// Replaces or removes the note about the copy on `cluster`. A retirement is counted once.
     pub fn set_copy_note(&mut self, cluster: &ClusterName, note: Option<&CopyNote>) {
         if note == Some(&CopyNote::Retired) && !self.has_retired(cluster) {
             self.count_retirement(cluster);
         }
-        let mut notes: Map =
-            self.others.get(FIELD).and_then(|all| all.as_object().cloned()).unwrap_or_default();
-        notes.shift_remove(cluster.as_str());
-        let value = note.map(|note| match note {
-            CopyNote::Adopted(id) => object!({ "state": "adopted", "topicId": id.as_deref() }),
-            CopyNote::Imported => object!({ "state": "imported" }),
-            CopyNote::Retired => object!({ "state": "retired" }),
-        });
-        notes.extend(value.map(|value| (cluster.to_string(), value)));
-        self.others.set(FIELD, (!notes.is_empty()).then_some(Value::Object(notes)));
-    }
-
-    /// A migration that starts has a copy on both of its clusters.
-    pub(super) fn without_retirements(mut self) -> Self {
-        for cluster in [self.from.clone(), self.to.clone()].into_iter().flatten() {
-            if self.copy_note(&cluster) == Some(CopyNote::Retired) {
-                self.set_copy_note(&cluster, None);
-            }
-        }
-        self
+        match note {
+            Some(note) => self.topic.copy_notes.insert(cluster.clone(), Some(note.clone())),
+            None => self.topic.copy_notes.remove(cluster),
+        };
     }
 }
 
@@ -213,12 +262,13 @@ mod tests {
     fn a_migration_keeps_every_note_but_a_retirement() {
         let clusters = ["a", "b", "c"].map(|name| ClusterName::new(name).unwrap());
         let notes = [CopyNote::Adopted(Some("7f".to_owned())), CopyNote::Retired, CopyNote::Retired];
-        let mut record =
-            Record { from: Some(clusters[0].clone()), to: Some(clusters[1].clone()), ..Record::default() };
+        let mut record = Record::default();
         for (cluster, note) in clusters.iter().zip(&notes) {
             record.set_copy_note(cluster, Some(note));
         }
-        let record = Record::parse("/", &record.without_retirements().encode()).unwrap().unwrap();
+        let record = Record::parse("/", &record.next_migration("m2", &clusters[0], &clusters[1]).encode())
+            .unwrap()
+            .unwrap();
         assert_eq!(
             clusters.map(|it| record.copy_note(&it)),
             [Some(notes[0].clone()), None, Some(CopyNote::Retired)]
