@@ -99,6 +99,13 @@ impl PlainGroup {
             let has_committed = group.positions().any(|it| it.seen.iter().any(Option::is_some));
             group.never_commits = !has_committed;
         }
+        let prepared = group.prepared.iter_mut().map(|(_, position)| position);
+        for position in prepared.chain([&mut group.current]).chain(&mut group.former) {
+            let seen = position.with_start_offsets(&position.seen);
+            if seen != position.seen {
+                position.stored_seen = Some(std::mem::replace(&mut position.seen, seen));
+            }
+        }
         Ok(Some(group))
     }
 
@@ -122,7 +129,21 @@ impl PlainGroup {
 }
 
 impl Position {
+    /// Completes the offsets that were `seen`. Version 0.1.4 has stored them without the start offsets.
+    fn with_start_offsets(&self, seen: &[Option<i64>]) -> Vec<Option<i64>> {
+        let mut seen = seen.to_vec();
+        if let Start::Committed(_) = self.start {
+            seen.resize(seen.len().max(self.next.len()), None);
+            for (seen, start) in seen.iter_mut().zip(&self.next) {
+                seen.get_or_insert(*start);
+            }
+        }
+        seen
+    }
+
     fn to_value(&self) -> Value {
+        let unchanged =
+            self.stored_seen.as_ref().filter(|stored| self.with_start_offsets(stored) == self.seen);
         let start = match self.start {
             Start::Committed(at_ms) => Value::from(at_ms),
             start => STARTS.iter().find(|it| it.0 == start).map(|it| it.1).into(),
@@ -134,10 +155,9 @@ impl Position {
             "backlog": BACKLOGS.iter().find(|it| it.0 == self.backlog).map(|it| it.1),
             "since": self.since_ms,
             "used": self.was_used,
-            "seen": self.seen.clone(),
+            "seen": unchanged.unwrap_or(&self.seen).clone(),
             "outdated": self.is_outdated,
         });
-        // Version 0.1.4 drops these fields when it writes the node. `start` alone still tells of a loss.
         if let Value::Object(fields) = &mut value {
             fields.extend(self.has_lost_commits.then(|| ("lost".to_owned(), true.into())));
             fields.extend((self.renewed_ms > 0).then(|| ("renewed".to_owned(), self.renewed_ms.into())));
@@ -159,6 +179,7 @@ impl Position {
             is_outdated: value.get("outdated")?.as_bool()?,
             has_lost_commits: value.get("lost").and_then(Value::as_bool).unwrap_or_default(),
             renewed_ms: value.get("renewed").and_then(Value::as_u64).unwrap_or_default(),
+            stored_seen: None,
         })
     }
 }
@@ -233,5 +254,20 @@ impl Stay {
             None => None,
         };
         Some(Self { cluster: ClusterName::new(value.get("cluster")?.as_str()?).ok()?, start })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_start_offsets_that_version_0_1_4_has_committed_count_as_seen() {
+        let data = br#"{"schema":1,"name":"g","runsOn":"a","current":{"cluster":"b","next":[3,5],"start":17,
+            "backlog":"open","since":1,"used":false,"seen":[],"outdated":false}}"#;
+        let group = PlainGroup::parse("/", data).unwrap().unwrap();
+        assert_eq!(group.current.seen, [Some(3), Some(5)]);
+        assert!(group.never_commits);
+        assert!(String::from_utf8_lossy(&group.encode()).contains(r#""seen":[]"#));
     }
 }

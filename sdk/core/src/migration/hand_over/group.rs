@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Arrival, Backlog, CopyState, Position, Route, Start};
+use super::{Arrival, Backlog, CopyState, Position, Route, Start, position::Circumstances};
 use crate::{metadata::name::ClusterName, migration::OtherFields};
 
 /// The clusters that were read, each with its facts or the reason for their absence.
@@ -160,7 +160,9 @@ impl PlainGroup {
                 self.expired = self.expired.saturating_add(position.expired(copy));
             }
             self.never_commits &= (0..copy.commits.len()).all(|at| position.own_offset(copy, at).is_none());
-            if position.observe(copy, was_outdated && is_home, was_settled) {
+            let circumstances =
+                Circumstances { was_outdated: was_outdated && is_home, is_settled: was_settled };
+            if position.observe(copy, circumstances) {
                 with_members = with_members.or(copy.has_members.then(|| position.cluster.clone()));
                 // Commits have no dates. The order is assumed that leaves the owner something to do: the
                 // group may still point to a cluster that it has finished, and has left one that it has not.
@@ -177,7 +179,7 @@ impl PlainGroup {
         if let Some((_, position)) = &mut self.prepared
             && let Some(Ok(copy)) = copies.get(&position.cluster)
         {
-            position.observe(copy, false, false);
+            position.observe(copy, Circumstances::default());
             // The stored state has had the group on the target, and this reading has found that it has left.
             if position.start == Start::Kept && self.runs_on != position.cluster {
                 position.start = Start::Missing;

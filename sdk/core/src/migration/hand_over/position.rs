@@ -1,4 +1,38 @@
 //! A plain group's position in the topic on one cluster.
+//!
+//! The position's [`Start`] is a state machine. Each reading of the brokers is one `Event`, and the first row of
+//! this table that applies decides. Without such a row, the state stays as it is.
+//!
+//! | event | from | to |
+//! |---|---|---|
+//! | `MayHaveSkipped`, with an open backlog | `Committed`, `Kept`, `Used` | `Bypassed` |
+//! | `LostOwnOffsets` | `Used`; `Committed` or `Kept` without an open backlog | `Unrecorded` |
+//! | `LostStartOffsets` | `Committed` or `Kept` with an open backlog | `Missing` |
+//! | `Ran` | `Committed`, `Kept`, `Used` | `Used` |
+//! | `Ran`, and every partition has an offset that skips nothing | any other | `Used` |
+//! | `Ran`, and some offset is above the first unread one | any other | `Bypassed` |
+//! | `Rested`, and some offset is not the start offset | `Committed` | `Missing` |
+//!
+//! The first three events do not occur for a group that is settled, and none occurs while the group of this
+//! name may be another team's. The other transitions have these causes:
+//!
+//! | cause | from | to |
+//! |---|---|---|
+//! | [`Position::committed`] | any but `Kept` | `Committed` |
+//! | the topic arrives with a history copy | any | `AfterCopy` |
+//! | it returns to the log on which the group still runs | `Used`, `Kept` | `Kept` |
+//! | it returns to a log on which the group has a backlog | `Committed`, `Bypassed` | unchanged |
+//! | it arrives in any other way | any | `Missing` |
+//! | a manual switch takes it to a new cluster | none | `Unrecorded` |
+//! | the group runs on a former cluster again | `Used`, on the topic's cluster | `Kept` |
+//! | it is found on a former cluster, and had moved before | any, on the topic's cluster | `Kept` |
+//! | it leaves the target before the cutover | `Kept` | `Missing` |
+//! | a dismissed group runs on the topic's cluster | any | `Used` |
+//! | a group that never commits runs there | `AfterCopy` | `Used`, or `Bypassed` if it has unread records |
+//! | an operator dismisses the group | `Bypassed`, `Unrecorded` | `Used` |
+//! | the former copy is deleted | any | `Missing` |
+//!
+//! [`PlainGroup`](super::PlainGroup) makes all of these but the first, and it changes the [`Backlog`].
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -69,6 +103,30 @@ pub enum Backlog {
     Dismissed,
 }
 
+/// What a reading shows about the time since the last one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Event {
+    /// The group has advanced in a partition in which it may have had no valid offset.
+    MayHaveSkipped,
+    /// An offset has vanished that is not committed again, because its owner may have deleted it on purpose.
+    LostOwnOffsets,
+    /// An offset has vanished that the group has yet to start from. It is committed again.
+    LostStartOffsets,
+    /// The group has members or a new commit.
+    Ran,
+    /// It has neither.
+    Rested,
+}
+
+/// What the rest of the group's state means for a reading of one position.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Circumstances {
+    /// A changed commit may be older than the topic's return to this cluster.
+    pub(super) was_outdated: bool,
+    /// The group needs nothing from a migration, so the expiry of its offsets is not recorded.
+    pub(super) is_settled: bool,
+}
+
 /// Everything that is remembered about a group on one cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Position {
@@ -85,7 +143,7 @@ pub struct Position {
     /// The group has run here at some time, so the group of this name is not another team's.
     pub(super) was_used: bool,
     /// The committed offsets at the last reading. A change shows that the group has run. Start offsets are
-    /// included, because version 0.1.4 does not know their tag and would take them for the group's commits.
+    /// included, so that their loss is noticed too.
     pub(super) seen: Vec<Option<i64>>,
     /// A changed commit may be old, because the last reading has failed or precedes the topic's return.
     pub(super) is_outdated: bool,
@@ -94,6 +152,8 @@ pub struct Position {
     /// The time from which the retention of the group's own offsets is counted, in Unix milliseconds. It is 0
     /// until the group needs those offsets to follow its topic.
     pub(super) renewed_ms: u64,
+    /// The stored form of `seen`, if the codec has had to complete it. Only the codec uses it.
+    pub(super) stored_seen: Option<Vec<Option<i64>>>,
 }
 
 impl Position {
@@ -109,6 +169,7 @@ impl Position {
             is_outdated: false,
             has_lost_commits: false,
             renewed_ms: 0,
+            stored_seen: None,
         }
     }
 
@@ -201,32 +262,67 @@ impl Position {
         gaps.sum()
     }
 
-    /// Takes in a reading, and returns whether the group has run here since the last one. A group that
-    /// `is_settled` needs nothing from a migration, so the expiry of its offsets is not recorded.
-    pub(super) fn observe(&mut self, copy: &CopyState, was_outdated: bool, is_settled: bool) -> bool {
-        let known = std::mem::take(&mut self.next);
-        self.next
-            .extend(copy.logs.iter().enumerate().map(|(at, log)| log.unread(known.get(at).copied()).start));
-        self.seen.resize(copy.logs.len(), None);
+    /// Takes in a reading, and returns whether the group has run here since the last one.
+    pub(super) fn observe(&mut self, copy: &CopyState, circumstances: Circumstances) -> bool {
+        let Circumstances { was_outdated, is_settled } = circumstances;
+        let known = self.fit_to_logs(copy);
         if self.is_taken(copy) {
             return false;
         }
-        // Its owner may have pointed it to another cluster after a commit from before the topic's return.
-        let counts_commits = !was_outdated || self.start != Start::Kept;
-        let has_committed = counts_commits && (0..copy.logs.len()).any(|at| self.is_new_commit(copy, at));
-        let has_run = copy.has_members || has_committed;
-        if !is_settled && self.backlog == Backlog::Open && self.may_have_skipped(copy, &known) {
-            self.start = Start::Bypassed;
-        } else if !is_settled && self.has_lost_an_offset(copy, known.len()) {
-            self.note_loss();
-        } else {
-            self.start = if has_run { self.start_of_run(copy) } else { self.start_at_rest(copy) };
-        }
-        self.has_lost_commits &= self.start == Start::Unrecorded;
+        let has_run = copy.has_members || self.has_committed(copy, was_outdated);
+        let fault = if is_settled { None } else { self.fault(copy, &known) };
+        let activity = if has_run { Event::Ran } else { Event::Rested };
+        self.handle(fault.unwrap_or(activity), copy);
         self.was_used |= has_run;
-        if !is_settled && matches!(self.start, Start::Used | Start::Kept) {
+        let needs_own_offsets = !is_settled && matches!(self.start, Start::Used | Start::Kept);
+        if needs_own_offsets {
             self.note_activity(copy, has_run);
         }
+        self.follow_commits(copy);
+        has_run
+    }
+
+    /// Gives every partition a first unread offset within its log, and returns those that were known before.
+    fn fit_to_logs(&mut self, copy: &CopyState) -> Vec<i64> {
+        let first_unread = |(at, log): (usize, &PartitionEnds)| log.unread(self.next.get(at).copied()).start;
+        let next = copy.logs.iter().enumerate().map(first_unread).collect();
+        self.seen.resize(copy.logs.len(), None);
+        std::mem::replace(&mut self.next, next)
+    }
+
+    fn has_committed(&self, copy: &CopyState, was_outdated: bool) -> bool {
+        // Its owner may have pointed it to another cluster after a commit from before the topic's return.
+        let may_precede_return = was_outdated && self.start == Start::Kept;
+        !may_precede_return && (0..copy.logs.len()).any(|at| self.is_new_commit(copy, at))
+    }
+
+    /// Returns the event that takes the group's start away, if the reading shows one.
+    fn fault(&self, copy: &CopyState, known: &[i64]) -> Option<Event> {
+        let has_backlog = self.backlog == Backlog::Open;
+        if has_backlog && self.may_have_skipped(copy, known) {
+            return Some(Event::MayHaveSkipped);
+        }
+        let has_yet_to_start = has_backlog && self.start != Start::Used;
+        let loss = if has_yet_to_start { Event::LostStartOffsets } else { Event::LostOwnOffsets };
+        self.has_lost_an_offset(copy).then_some(loss)
+    }
+
+    /// Makes the transition in the first table of this file.
+    fn handle(&mut self, event: Event, copy: &CopyState) {
+        self.start = match event {
+            Event::MayHaveSkipped => Start::Bypassed,
+            Event::LostOwnOffsets => Start::Unrecorded,
+            Event::LostStartOffsets => Start::Missing,
+            Event::Ran => self.start_of_run(copy),
+            Event::Rested => self.start_at_rest(copy),
+        };
+        // The flag gives the cause of `Unrecorded`, so it ends with that state.
+        let is_still_lost = self.has_lost_commits && self.start == Start::Unrecorded;
+        self.has_lost_commits = event == Event::LostOwnOffsets || is_still_lost;
+    }
+
+    /// Remembers the committed offsets. Those that show what the group has read become the first unread ones.
+    fn follow_commits(&mut self, copy: &CopyState) {
         for (at, log) in copy.logs.iter().enumerate() {
             let is_own = self.own_offset(copy, at).is_some();
             self.seen[at] = copy.offset(at);
@@ -240,7 +336,6 @@ impl Position {
                 _ => {}
             }
         }
-        has_run
     }
 
     fn note_activity(&mut self, copy: &CopyState, has_run: bool) {
@@ -256,11 +351,11 @@ impl Position {
     /// before.
     fn may_have_skipped(&self, copy: &CopyState, known: &[i64]) -> bool {
         let may_have_expired = self.may_have_expired(copy);
-        let has_lost_one = self.has_lost_an_offset(copy, known.len());
+        let has_lost_one = self.has_lost_an_offset(copy);
         let has_skipped = |(at, log): (usize, &PartitionEnds)| {
             // A partition that was added after the start offsets were committed has none.
             let was_added = at >= known.len() && matches!(self.start, Start::Committed(_));
-            let had_offset = self.had_offset(at, known.len());
+            let had_offset = self.seen[at].is_some();
             let last_offset = self.seen[at].or(known.get(at).copied());
             // A group that purges its records moves the log start itself, after it has read them.
             let was_out_of_range = !copy.is_purged && last_offset < Some(log.start);
@@ -289,22 +384,9 @@ impl Position {
         (0..copy.logs.len()).any(|at| copy.offset(at).is_some() && self.own_offset(copy, at).is_none())
     }
 
-    fn has_lost_an_offset(&self, copy: &CopyState, known_partitions: usize) -> bool {
-        let is_lost = |at| self.had_offset(at, known_partitions) && copy.offset(at).is_none();
+    fn has_lost_an_offset(&self, copy: &CopyState) -> bool {
+        let is_lost = |at: usize| self.seen[at].is_some() && copy.offset(at).is_none();
         self.has_start() && (0..copy.logs.len()).any(is_lost)
-    }
-
-    /// Version 0.1.4 leaves start offsets out of `seen`.
-    fn had_offset(&self, partition: usize, known_partitions: usize) -> bool {
-        self.seen[partition].is_some()
-            || (matches!(self.start, Start::Committed(_)) && partition < known_partitions)
-    }
-
-    /// Start offsets are committed again. The offsets of a cluster on which the group runs are not, because
-    /// its owner may have deleted them on purpose.
-    fn note_loss(&mut self) {
-        self.has_lost_commits = self.start == Start::Used || self.backlog != Backlog::Open;
-        self.start = if self.has_lost_commits { Start::Unrecorded } else { Start::Missing };
     }
 
     fn is_new_commit(&self, copy: &CopyState, at: usize) -> bool {
@@ -362,8 +444,7 @@ impl CopyState {
         Some(self.commits.get(partition)?.as_ref()?.offset)
     }
 
-    /// Returns whether a coordinator or an earlier release has tagged an offset in a way that some plain
-    /// clients cannot read.
+    /// Returns whether an offset has a tag that some plain clients cannot read, such as that of a migration.
     fn has_other_tag(&self) -> bool {
         let mut tags = self.commits.iter().flatten().filter_map(|commit| commit.tag.as_ref());
         tags.any(|tag| *tag != StartTag::of_plain_group())

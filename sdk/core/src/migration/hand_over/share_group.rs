@@ -9,7 +9,7 @@ use crate::{metadata::name::ClusterName, migration::OtherFields};
 ///
 /// The client library reports only the name of such a group, so it may read any topic of its cluster. A
 /// streams group without offsets looks the same. The node is not that of a [`PlainGroup`](super::PlainGroup),
-/// because earlier releases would commit start offsets for it. Those would create a consumer group on the
+/// because it must get no start offsets. Those would create a consumer group on the
 /// target, whose name the share group could then no longer use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareGroup {
