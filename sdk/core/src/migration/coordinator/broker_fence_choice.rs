@@ -1,11 +1,11 @@
-//! Chooses a migration's write fence from those that the cluster permits.
+//! Asks a cluster which write fences it permits, and chooses one for a migration that starts.
 
 use std::collections::BTreeMap;
 
 use super::{
     Blocker, BrokerQuery, Coordinator, Step,
     begin::StartContext,
-    context::{Decision, StepContext, wait},
+    context::{Decision, wait},
     memory::Memory,
 };
 use crate::{
@@ -13,7 +13,7 @@ use crate::{
         ChangeId,
         name::{ClusterName, GroupName},
     },
-    migration::{FenceKind, FencePlan, FenceSupport, Mode, Phase, WriteFence},
+    migration::{FenceKind, FencePlan, FenceSupport, Mode, WriteFence},
 };
 
 /// A request for the fences that a cluster permits.
@@ -36,7 +36,7 @@ impl FenceQuery {
         Self { cluster, includes_acl: true, is_chosen: false, pending_of: None }
     }
 
-    fn of(cluster: &ClusterName, kind: Option<FenceKind>) -> Self {
+    pub(super) fn of(cluster: &ClusterName, kind: Option<FenceKind>) -> Self {
         Self { includes_acl: kind == Some(FenceKind::Acl), ..Self::new(cluster.clone()) }
     }
 }
@@ -155,58 +155,9 @@ impl StartContext<'_> {
     }
 }
 
-impl StepContext<'_> {
-    /// Returns the fence chosen for `cluster`, or `None` if the engine offers no choice.
-    ///
-    /// A forced migration, one without a stored plan and an aborted migration back to an old cluster
-    /// choose only now. After `prepare` they can no longer be refused, so they use the default if the
-    /// requested fence is unavailable.
-    pub(super) fn chosen_fence(
-        &self,
-        cluster: &ClusterName,
-        memory: &mut Memory,
-    ) -> Decision<Option<WriteFence>> {
-        let plan = self.migration().fence_plan.clone().unwrap_or_default();
-        // Only strict mode asks in `prepare`.
-        let suffices =
-            |fence: &WriteFence| fence.kind().suits_strict_mode() || self.migration().phase != Phase::Prepare;
-        if let Some((chosen_for, fence)) = &plan.chosen
-            && chosen_for == cluster
-            && suffices(fence)
-        {
-            return Ok(Some(fence.clone()));
-        }
-        let requested = if cluster == self.from { plan.requested } else { plan.target_kind };
-        let query = FenceQuery::of(cluster, requested);
-        let Some(FenceResponse { support, .. }) = memory.fence_inputs.ask(query)? else { return Ok(None) };
-        let fence = match support.choose(requested) {
-            Err(reason) if self.migration().phase == Phase::Prepare => {
-                return Err(Step::Refused(vec![Blocker::NoFence { cluster: cluster.clone(), reason }]));
-            }
-            chosen => chosen.or_else(|_| support.choose(None)).unwrap_or_default(),
-        };
-        if !suffices(&fence) {
-            return Err(Step::Refused(vec![Blocker::NoFence {
-                cluster: cluster.clone(),
-                reason: strict_refusal(&support),
-            }]));
-        }
-        let purpose = self.purpose(&format!("choose the write fence of {cluster}: {}", fence.kind()));
-        let mut record = self.migration().clone();
-        record.fence_plan =
-            Some(FencePlan { chosen: Some((cluster.clone(), fence)), is_saved: false, ..plan });
-        Err(self.commit(purpose, record, Vec::new()))
-    }
-
-    /// Strict mode pauses no producer unless the source can be fenced.
-    pub(super) fn require_fence(&self, memory: &mut Memory) -> Decision<()> {
-        self.chosen_fence(self.from, memory).map(drop)
-    }
-}
-
 const NEEDS_FENCE: &str = "strict mode needs a write fence";
 
-fn strict_refusal(support: &FenceSupport) -> String {
+pub(super) fn strict_refusal(support: &FenceSupport) -> String {
     match &support.config {
         Ok(_) => NEEDS_FENCE.to_owned(),
         Err(reason) => format!("{reason}; {NEEDS_FENCE}"),

@@ -2,14 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-use super::{
-    CoordinatorConfig, ObservedState,
-    context::{StepContext, is_broadcast},
-};
-use crate::{
-    metadata::name::ClusterName,
-    migration::{GroupKind, WriteFence},
-};
+use super::{CoordinatorConfig, ObservedState, context::is_broadcast};
+use crate::migration::{GroupKind, WriteFence};
 
 /// How long the end offsets behind a fence must be stable. A broker checks a request and appends it in two
 /// steps, so a request that has just passed the check is appended after the fence is confirmed. A broker in
@@ -81,12 +75,5 @@ impl ClosingWaits {
     /// Returns how long the end offsets behind a fence must be stable at least.
     pub fn append_time(settings: &CoordinatorConfig) -> Duration {
         APPEND_TIME.min(settings.lag)
-    }
-}
-
-impl StepContext<'_> {
-    pub(super) fn closing_waits(&self, cluster: &ClusterName) -> ClosingWaits {
-        let record = self.migration();
-        ClosingWaits::of(self.state, &record.write_fence(cluster).unwrap_or_default(), record.legacy)
     }
 }

@@ -1,10 +1,10 @@
-//! The inputs of one coordinator step, and the helpers that all phases share.
+//! The inputs of one coordinator step, the choice of its phase, and the helpers that all phases share.
 
 use std::borrow::Borrow;
 
 use super::{
     Blocker, BrokerAction, BrokerQuery, BrokerResponse, Client, Commit, CoordinatorConfig, GroupMembers,
-    NodeState, Now, ObservedState, OutdatedClient, PartitionEnds, Safeguard, SafetyOverrides, Step,
+    NodeState, Now, ObservedState, OutdatedClient, PartitionEnds, Safeguard, SafetyOverrides, Step, Task,
     TopicFacts, WriteState, memory::Memory, without,
 };
 use crate::{
@@ -29,7 +29,7 @@ pub(super) struct StepContext<'a> {
     pub(super) topic: &'a TopicName,
     pub(super) settings: &'a CoordinatorConfig,
     pub(super) overrides: &'a SafetyOverrides,
-    pub(super) time_offsets: &'a super::unread::TimeOffsets,
+    pub(super) time_offsets: &'a super::group_offsets::TimeOffsets,
     pub(super) without_offsets: &'a [GroupName],
     pub(super) write_limit: &'a super::batches::WriteLimit,
     pub(super) now: Now,
@@ -191,6 +191,48 @@ fn mismatch(query: BrokerQuery) -> Step {
 }
 
 impl<'a> StepContext<'a> {
+    /// Decides the next step of the phase. `recovery.rs` wraps it.
+    pub(super) fn step(&self, task: &Task, memory: &mut Memory) -> Decision {
+        if self.migration().mode.is_grow() {
+            return self.grow(task, memory);
+        }
+        let can_abort = matches!(self.migration().phase, Phase::Init | Phase::Prepare | Phase::Fence);
+        if *task == Task::Abort {
+            if can_abort {
+                return self.abort();
+            }
+            let phase = self.migration().phase.to_string();
+            let is_aborting =
+                self.migration().phase == Phase::Closing && self.migration().tail.as_ref() == Some(self.to);
+            if !is_aborting {
+                return Ok(Step::Refused(vec![Blocker::TooLate { phase }]));
+            }
+        }
+        if can_abort && let Some(conflict) = self.topic_conflict() {
+            memory.conflict = Some(conflict);
+            return self.abort();
+        }
+        if let Some(step) = self.copy_step(memory)? {
+            return Ok(step);
+        }
+        if self.is_forced_now() {
+            return self.force(memory);
+        }
+        if let Some(step) = self.end_without_source().or_else(|| self.skip_in_closing()) {
+            return Ok(step);
+        }
+        match self.migration().phase {
+            Phase::Init => self.init(memory),
+            Phase::Prepare => self.prepare(memory),
+            Phase::Fence => self.fence(memory),
+            Phase::Cut => self.cut(memory),
+            Phase::Settle => self.settle(),
+            Phase::Drain => self.drain(memory),
+            Phase::Closing => self.closing(memory),
+            Phase::Idle | Phase::Unknown(_) => Ok(Step::Wait(Vec::new())),
+        }
+    }
+
     pub(super) fn migration(&self) -> &'a Record {
         &self.record.value
     }

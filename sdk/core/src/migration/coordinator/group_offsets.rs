@@ -1,17 +1,228 @@
-//! Checks the progress of groups on the source, and commits their start offsets on the target.
+//! The offsets of the groups: where each starts on the target, and how far it has read a cluster.
+//!
+//! Phase `init` stores each group's start offsets on the target, and then reopens the target if it was closed.
+//! The order matters. While the target is closed, no record can appear above the offsets being read. And because the
+//! offsets are stored first, an abort can tell whether the target may have been reopened.
+//!
+//! A stopped group has not read the records from which its consumers would start. That offset is never above
+//! the one that [`StartQuery::decide`](crate::consumer::start_offset::StartQuery::decide) chooses.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use super::{
-    Blocker, BrokerAction, BrokerQuery, Step,
+    Blocker, BrokerAction, BrokerQuery, Coordinator, GroupMembers, ObservedState, PartitionEnds, Safeguard,
+    Step,
     context::{Decision, MigratingGroup, StepContext, is_broadcast, wait, wait_for_all},
     memory::Memory,
+    reads::start_queries,
+    without,
 };
 use crate::{
     consumer::start_offset::unread_offsets,
-    metadata::name::{ClusterName, GroupName},
-    migration::{AckPhase, member::covers},
+    metadata::{
+        ConsumeFrom,
+        name::{ClusterName, GroupName},
+    },
+    migration::{
+        AckPhase, CutoverOffsets, GroupKind, GroupRecord, GroupState, Mode, OtherFields, Phase, Record,
+        member::covers,
+    },
 };
 
-impl StepContext<'_> {
+/// For each timestamp and partition of the source, an offset below which every record is older. Appends keep this true.
+pub(super) type TimeOffsets = BTreeMap<(i64, usize), i64>;
+
+impl PartitionEnds {
+    /// Returns the [`unread_offsets`] of this partition.
+    pub fn unread(&self, position: Option<i64>) -> Range<i64> {
+        unread_offsets(position, self.start..self.high)
+    }
+}
+
+impl Coordinator {
+    /// Returns the timestamps to look up on the source together with `queries`, for
+    /// [`found_time_offsets`](Self::found_time_offsets). Without the lookup, a group that starts at a
+    /// timestamp has to consume from the log start.
+    pub fn timestamps_to_look_up(state: &ObservedState, queries: &[BrokerQuery]) -> BTreeSet<i64> {
+        let Some(source) = source(state) else { return BTreeSet::new() };
+        if !queries
+            .iter()
+            .any(|query| matches!(query, BrokerQuery::Remainder { cluster, .. } if cluster == source))
+        {
+            return BTreeSet::new();
+        }
+        let timestamps = state.groups.values().filter_map(|entry| match entry.value.consume_from {
+            ConsumeFrom::Timestamp(timestamp_ms) => Some(timestamp_ms),
+            ConsumeFrom::Earliest | ConsumeFrom::Latest => None,
+        });
+        timestamps.collect()
+    }
+
+    /// Records each partition's first offset at or after a timestamp; `None` if it has no such record. The
+    /// lookup must follow the reading of the end offsets in `state`.
+    pub fn found_time_offsets(
+        &mut self,
+        state: &ObservedState,
+        timestamp_ms: i64,
+        offsets: &[(i32, Option<i64>)],
+    ) {
+        let Some(Ok(ends)) = source(state).map(|source| state.ends(source)) else { return };
+        self.time_offsets.extend(offsets.iter().filter_map(|&(partition, offset)| {
+            let partition = usize::try_from(partition).ok()?;
+            Some(((timestamp_ms, partition), offset.unwrap_or(ends.get(partition)?.high)))
+        }));
+    }
+}
+
+fn source(state: &ObservedState) -> Option<&ClusterName> {
+    state.migration()?.from.as_ref()
+}
+
+impl<'a> StepContext<'a> {
+    pub(super) fn init(&self, memory: &mut Memory) -> Decision {
+        let foreign = self.group_conflicts(&[self.from]);
+        if !foreign.is_empty() {
+            return Ok(Step::Wait(foreign));
+        }
+        let missing = self.groups_without_record();
+        if self.cutover_offsets().is_none() || !missing.is_empty() {
+            return self.store_start_offsets(&missing);
+        }
+        // Sends are waiting, and no acknowledgement of `prepare` is needed.
+        if self.migration().mode == Mode::Forced {
+            return self.force(memory);
+        }
+        let record = self.in_phase(Phase::Prepare);
+        if self.migration().was_closed && self.may_open_now() {
+            return match self.reopen_target(memory)? {
+                Some(step) => Ok(step),
+                None => self.enter_prepare(self.as_opened(record)),
+            };
+        }
+        self.enter_prepare(record)
+    }
+
+    /// Strict mode reopens the target only in `cut`. An unreachable producer could otherwise write there
+    /// while the source still accepts writes.
+    fn may_open_now(&self) -> bool {
+        self.migration().mode != Mode::Strict || without(Safeguard::LateOpening)
+    }
+
+    /// Removes the target's fence from `record`.
+    pub(super) fn as_opened(&self, mut record: Record) -> Record {
+        record.forget_fence(self.to);
+        record
+    }
+
+    fn enter_prepare(&self, record: Record) -> Decision {
+        Ok(self.commit(self.purpose("prepare"), record, vec![self.check_topic()?]))
+    }
+
+    /// Returns the groups on the source that have no group record in this migration yet.
+    pub(super) fn groups_without_record(&self) -> Vec<&'a GroupName> {
+        let groups = self.state.groups.iter();
+        let missing = groups
+            .filter(|(group, node)| self.group_record(group).is_none() && node.value.cluster == *self.from);
+        missing.map(|(group, _)| group).collect()
+    }
+
+    fn store_start_offsets(&self, groups: &[&GroupName]) -> Decision {
+        self.state.ask(start_queries(self.from, self.to, groups, self.is_forced()))?;
+        let busy = self.busy_on_target(groups)?;
+        if !busy.is_empty() {
+            return Ok(Step::Wait(busy));
+        }
+        let ends = self.state.ends(self.to)?;
+        let mut others = vec![self.check_topic()?];
+        for group in groups {
+            others.push(self.put_group_record(group, &self.initial_group_record(group, ends)?));
+        }
+        if self.cutover_offsets().is_none() {
+            let base_start = ends.iter().map(|ends| ends.high).collect();
+            let offsets =
+                CutoverOffsets { id: self.migration().id.clone(), base_start, ..CutoverOffsets::default() };
+            others.push(self.put_offsets(&offsets));
+        }
+        Ok(self.commit(self.purpose("store start offsets"), self.migration(), others))
+    }
+
+    /// No consumer has been told to join the target yet, so every member there is foreign. A forced
+    /// migration does not wait for them to leave.
+    fn busy_on_target(&self, groups: &[&GroupName]) -> Decision<Vec<Blocker>> {
+        if self.is_forced() {
+            return Ok(Vec::new());
+        }
+        self.unexpected_members(groups.iter().map(|&group| (group, 0)))
+    }
+
+    fn initial_group_record(&self, group: &GroupName, ends: &[PartitionEnds]) -> Decision<GroupRecord> {
+        let committed = self.state.committed(self.to, group)?;
+        let start = |(partition, ends): (usize, &PartitionEnds)| {
+            let commit =
+                committed.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
+            match commit {
+                Some(commit) if !without(Safeguard::OwnStart) => ends.unread(Some(commit.offset)).start,
+                _ => ends.high,
+            }
+        };
+        let starts = ends.iter().enumerate().map(start);
+        Ok(self.new_group_record(
+            group,
+            if without(Safeguard::FixedStart) { Vec::new() } else { starts.collect() },
+        ))
+    }
+
+    /// Creates the group record, including the group's committed offsets on the source if they were read.
+    pub(super) fn new_group_record(&self, group: &GroupName, start_at: Vec<i64>) -> GroupRecord {
+        let from_at = self.state.committed(self.from, group).map(|commits| {
+            let offset = |commit: &Option<super::Commit>| commit.as_ref().map(|commit| commit.offset);
+            commits.iter().map(offset).collect()
+        });
+        let group_record = GroupRecord {
+            id: self.migration().id.clone(),
+            kind: self.kind_of(group),
+            start_at,
+            from_at: from_at.unwrap_or_default(),
+            state: GroupState::Draining,
+            others: OtherFields::default(),
+        };
+        if self.migration().is_copying() { group_record.into_pending() } else { group_record }
+    }
+
+    pub(super) fn kind_of(&self, group: &GroupName) -> GroupKind {
+        if self.is_broadcast(group) {
+            GroupKind::Broadcast
+        } else if !self.has_sdk_consumers(group) && self.state.members_of(group).next().is_some() {
+            GroupKind::Java
+        } else {
+            GroupKind::Sdk
+        }
+    }
+
+    /// Finds groups that have more members on the target than this migration has told to join.
+    pub(super) fn foreign_members(&self) -> Decision<Vec<Blocker>> {
+        let groups = self.state.groups.keys();
+        self.unexpected_members(groups.map(|group| (group, self.state.sdk_consumers(group).count())))
+    }
+
+    fn unexpected_members<'g>(
+        &self,
+        expected: impl Iterator<Item = (&'g GroupName, usize)>,
+    ) -> Decision<Vec<Blocker>> {
+        let mut found = Vec::new();
+        for (group, expected) in expected {
+            let GroupMembers { count, names } = self.state.live_members(self.to, group)?;
+            if *count > expected {
+                let (group, cluster, names) = (group.clone(), self.to.clone(), names.join(", "));
+                found.push(Blocker::ForeignMembers { group, cluster, count: *count, expected, names });
+            }
+        }
+        Ok(found)
+    }
+
     /// Succeeds if the group has consumed `cluster` up to `offsets`, and otherwise waits for the lagging partitions.
     ///
     /// SDK consumers commit the cutover offsets themselves, even across gaps in the log. For other groups, the range
@@ -178,5 +389,49 @@ impl StepContext<'_> {
         let (tag, aborted) = (self.migration().tag(), self.migration().aborted());
         let action = BrokerAction::CommitAsMember { cluster, group, offsets, tag, aborted };
         Err(self.act(action, memory))
+    }
+
+    /// Returns the group's offset, or the log start if the offset is beyond the log end and a consumer would reset it.
+    pub(super) fn resume_offset(
+        &self,
+        group: &GroupName,
+        cluster: &ClusterName,
+        partition: usize,
+        cutover_offset: i64,
+    ) -> Decision<Option<i64>> {
+        let offset = self.committed_offset(group, cluster, partition)?;
+        if offset <= Some(cutover_offset) || cluster != self.from || self.is_running(group) {
+            return Ok(offset);
+        }
+        Ok(self.state.ends(cluster)?.get(partition).map(|ends| ends.unread(offset).start).or(offset))
+    }
+
+    /// Returns where the group starts a partition on which it has no offset; `None` for the log end.
+    pub(super) fn initial_offset(
+        &self,
+        group: &GroupName,
+        cluster: &ClusterName,
+        partition: usize,
+    ) -> Decision<Option<i64>> {
+        let consume_from = self.state.groups.get(group).map(|entry| entry.value.consume_from);
+        // `consumeFrom` applies only to a group that has never started.
+        Ok(match consume_from {
+            _ if self.has_started(group, cluster)? => Some(0),
+            Some(ConsumeFrom::Latest) => None,
+            Some(ConsumeFrom::Timestamp(timestamp_ms)) if cluster == self.from => {
+                Some(self.time_offsets.get(&(timestamp_ms, partition)).copied().unwrap_or(0))
+            }
+            _ => Some(0),
+        })
+    }
+
+    fn has_started(&self, group: &GroupName, cluster: &ClusterName) -> Decision<bool> {
+        let was_started = self.group_record(group).is_some_and(|record| record.value.had_started());
+        let has_offsets = self.state.committed(cluster, group)?.iter().any(Option::is_some);
+        Ok(was_started || has_offsets || self.is_running(group))
+    }
+
+    fn is_running(&self, group: &GroupName) -> bool {
+        self.state.members_of(group).next().is_some()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{Blocker, BrokerAction, java_groups::Stall, recovery::Recovery};
+use super::{Blocker, BrokerAction, drain::Stall, recovery::Recovery};
 use crate::{metadata::name::GroupName, migration::Round};
 
 /// The prefix of the key under which final offsets are watched.
@@ -16,7 +16,7 @@ pub(super) struct Memory {
     fence: Option<(Round, Duration)>,
     /// The round of the last pause that this coordinator has tried to write, and when.
     pub(super) pause_written: Option<(u64, Duration)>,
-    pub(super) readiness: super::readiness::ReadinessMemory,
+    pub(super) readiness: super::prepare::ReadinessMemory,
     pub(super) fence_inputs: super::broker_fence_choice::FenceInputs,
     pub(super) grow: super::grow::GrowMemory,
     pub(super) writers: super::unknown_writers::WriterMemory,
@@ -30,8 +30,8 @@ pub(super) struct Memory {
     cooldown_since: Option<Duration>,
     /// When the last Java producer was observed to have left the source.
     pub(super) java_producers_left: Option<Duration>,
-    pub(super) quiet_source: Option<super::plain_producers::QuietSource>,
-    pub(super) awaited_deliveries: Option<super::seal::AwaitedDeliveries>,
+    pub(super) quiet_source: Option<super::finish::QuietSource>,
+    pub(super) awaited_deliveries: Option<super::broker_fence::AwaitedDeliveries>,
     /// The last reading of a sealed topic's end offsets found them stable.
     pub(super) is_seal_stable: bool,
     pub(super) stalls: BTreeMap<GroupName, Stall>,

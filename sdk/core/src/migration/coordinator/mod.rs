@@ -1,17 +1,20 @@
 //! The coordinator, which decides each step of a migration.
 //!
+//! `context.rs` has the inputs of a step, and hands it to the file of its phase:
+//!
 //! | phase | file |
 //! |---|---|
 //! | `idle` to `init` | `begin.rs` |
-//! | `init` | `init.rs` |
-//! | `prepare` | `prepare.rs`, `readiness.rs`, `copy/` |
+//! | `init` | `group_offsets.rs` |
+//! | `prepare` | `prepare.rs`, `copy/` |
 //! | `fence`, `cut`, `settle` | `pause_producers.rs`, `unknown_writers.rs` |
-//! | `drain` | `drain.rs`, `java_groups.rs` |
-//! | `closing` | `finish.rs`, `plain_producers.rs`, `final_offsets.rs`, `seal.rs` |
+//! | `drain` | `drain.rs` |
+//! | `closing` | `finish.rs` |
+//! | any phase, once the source is dead | `dead_source.rs` |
 //! | a partition increase | `grow_start.rs`, `grow.rs` |
 //!
 //! `broker_fence.rs` closes a cluster for writes, in `cut`, `drain` or `closing`. `recovery.rs` wraps every
-//! step and releases paused producers if it cannot succeed.
+//! step and releases paused producers if it cannot succeed, and `batches.rs` splits a write that is too large.
 
 mod access;
 mod batches;
@@ -24,28 +27,20 @@ mod context;
 mod copy;
 mod dead_source;
 mod drain;
-mod final_offsets;
 mod finish;
 mod group_offsets;
 mod grow;
 mod grow_start;
-mod init;
-mod java_groups;
 mod memory;
 mod observed;
 mod pause_producers;
-mod plain_producers;
 mod prepare;
-mod readiness;
 mod reads;
 mod recovery;
 mod refusal;
 mod safeguard;
-mod seal;
 mod step;
-mod suspected_writer;
 mod unknown_writers;
-mod unread;
 
 pub use self::blocker::{Blocker, OutdatedClient, Warning};
 pub use self::broker_fence_choice::{FenceQuery, FenceResponse};
@@ -55,7 +50,7 @@ pub use self::observed::{
 };
 pub use access::{Acl, AclGrant, AclOperation, TopicAccess};
 pub use closing_waits::{ClosingWaits, TimerReason};
-pub use final_offsets::ReplicationQuery;
+pub use finish::ReplicationQuery;
 pub use grow::{PartitionRequest, PartitionResponse};
 pub use refusal::{Refusal, StoppedMigration};
 pub use step::{
@@ -72,12 +67,7 @@ pub(crate) use self::{
 
 use std::time::Duration;
 
-use self::{
-    batches::WriteLimit,
-    begin::StartContext,
-    context::{Decision, StepContext},
-    memory::Memory,
-};
+use self::{batches::WriteLimit, begin::StartContext, context::StepContext, memory::Memory};
 use super::{GrowRequest, PastOutcome, Phase, Record, Terms, Versioned, Write, Written};
 use crate::metadata::{
     name::{GroupName, TopicName},
@@ -113,7 +103,7 @@ pub struct Coordinator {
     memory: Memory,
     without_offsets: Vec<GroupName>,
     write_limit: WriteLimit,
-    time_offsets: unread::TimeOffsets,
+    time_offsets: group_offsets::TimeOffsets,
 }
 
 impl Coordinator {
@@ -130,7 +120,7 @@ impl Coordinator {
             memory: Memory::default(),
             without_offsets: Vec::new(),
             write_limit: WriteLimit::default(),
-            time_offsets: unread::TimeOffsets::new(),
+            time_offsets: group_offsets::TimeOffsets::new(),
         }
     }
 
@@ -372,47 +362,4 @@ impl Coordinator {
 
 fn another_migration(record: &Record) -> Blocker {
     Blocker::AnotherMove { id: record.id.clone(), phase: record.phase.to_string() }
-}
-
-impl StepContext<'_> {
-    fn step(&self, task: &Task, memory: &mut Memory) -> Decision {
-        if self.migration().mode.is_grow() {
-            return self.grow(task, memory);
-        }
-        let can_abort = matches!(self.migration().phase, Phase::Init | Phase::Prepare | Phase::Fence);
-        if *task == Task::Abort {
-            if can_abort {
-                return self.abort();
-            }
-            let phase = self.migration().phase.to_string();
-            let is_aborting =
-                self.migration().phase == Phase::Closing && self.migration().tail.as_ref() == Some(self.to);
-            if !is_aborting {
-                return Ok(Step::Refused(vec![Blocker::TooLate { phase }]));
-            }
-        }
-        if can_abort && let Some(conflict) = self.topic_conflict() {
-            memory.conflict = Some(conflict);
-            return self.abort();
-        }
-        if let Some(step) = self.copy_step(memory)? {
-            return Ok(step);
-        }
-        if self.is_forced_now() {
-            return self.force(memory);
-        }
-        if let Some(step) = self.end_without_source().or_else(|| self.skip_in_closing()) {
-            return Ok(step);
-        }
-        match self.migration().phase {
-            Phase::Init => self.init(memory),
-            Phase::Prepare => self.prepare(memory),
-            Phase::Fence => self.fence(memory),
-            Phase::Cut => self.cut(memory),
-            Phase::Settle => self.settle(),
-            Phase::Drain => self.drain(memory),
-            Phase::Closing => self.closing(memory),
-            Phase::Idle | Phase::Unknown(_) => Ok(Step::Wait(Vec::new())),
-        }
-    }
 }

@@ -4,19 +4,23 @@
 //! period passes in `prepare`: the coordinator reads the source's log end offsets as a baseline, and waits. In `fence`,
 //! producers report the offsets that were acknowledged to them. If those cover every offset from the baseline to the log end,
 //! nobody else has written. Otherwise the period starts again, with producers paused.
+//!
+//! A producer that has failed one cutover attempt must not cause further pauses.
+//! Before the next readiness check, the coordinator reads the source's log end offsets twice. The producers
+//! answer the check with the offsets that were acknowledged to them. If those leave a gap between the two
+//! readings, the other producer still writes. This only postpones an attempt, whose own rules stay the same.
 
 use std::{collections::BTreeMap, ops::Range, time::Duration};
-
-use rangemap::RangeSet;
 
 use super::{
     Blocker, Coordinator, Safeguard, Step,
     context::{Decision, StepContext, wait},
     memory::Memory,
-    suspected_writer::SuspectedWriter,
+    prepare::ReadinessMemory,
     without,
 };
 use crate::migration::{AckPhase, AckedRanges, Mode, Risk, Round};
+use rangemap::RangeSet;
 
 /// The delay beyond the quiet period after which a baseline is read again. Producers report only recent offsets.
 const MAX_DELAY: Duration = Duration::from_millis(500);
@@ -69,6 +73,43 @@ impl Coordinator {
     /// read as that producer's acknowledgement. Without them, a topic that receives records is paused for the quiet period.
     pub fn found_acked_ranges(&mut self, ranges: BTreeMap<String, AckedRanges>) {
         self.memory.writers.reported = ranges;
+    }
+}
+
+/// The time between the two readings, in quiet periods.
+const PERIODS: u32 = 5;
+/// Producers report only the offsets of the last two seconds.
+const MAX_WINDOW: Duration = Duration::from_millis(500);
+/// After this time the coordinator makes an attempt anyway, because a producer with `acks=0` or very many
+/// batches leaves gaps too.
+const MAX_WAIT: Duration = Duration::from_secs(600);
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct SuspectedWriter {
+    /// When an attempt last found it.
+    found_at: Duration,
+    stage: Stage,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+enum Stage {
+    Due,
+    Watching {
+        starts: Vec<i64>,
+        until: Duration,
+    },
+    /// The offsets between the two readings, by partition.
+    Checking(Vec<Range<i64>>),
+    Confirmed {
+        partition: usize,
+        offsets: Range<i64>,
+        until: Duration,
+    },
+}
+
+impl SuspectedWriter {
+    pub(super) fn new(found_at: Duration) -> Self {
+        Self { found_at, stage: Stage::Due }
     }
 }
 
@@ -143,5 +184,56 @@ impl StepContext<'_> {
             let start = if without(Safeguard::EveryOffsetAccounted) { end - 1 } else { start };
             memory.were_acknowledged(paused.iter().copied(), partition, &(start..end))
         })
+    }
+
+    /// Succeeds once both readings are made, or no writer is suspected. A readiness check follows.
+    pub(super) fn watch_suspected_writer(&self, memory: &mut Memory) -> Decision<()> {
+        let now = self.now.monotonic;
+        memory.writers.suspect.take_if(|it| now.saturating_sub(it.found_at) >= MAX_WAIT);
+        let Some(SuspectedWriter { stage, .. }) = &mut memory.writers.suspect else { return Ok(()) };
+        let watching = |left| Err(wait(Blocker::WatchingWrites { cluster: self.from.clone(), left }));
+        match stage {
+            Stage::Confirmed { partition, offsets, until } if now < *until => {
+                Err(wait(self.unknown_writer(*partition, offsets)))
+            }
+            Stage::Watching { until, .. } if now < *until => watching(until.saturating_sub(now)),
+            Stage::Watching { starts, .. } => {
+                *stage = Stage::Checking(
+                    starts.iter().zip(self.ends_now()?).map(|(start, end)| *start..end).collect(),
+                );
+                Ok(())
+            }
+            _ => {
+                let period = self.settings.quiet.saturating_mul(PERIODS).min(MAX_WINDOW);
+                *stage = Stage::Watching { starts: self.ends_now()?, until: now.saturating_add(period) };
+                watching(period)
+            }
+        }
+    }
+
+    /// Fails if the answers to the check show that the suspected writer is still there.
+    pub(super) fn judge_suspected_writer(&self, memory: &mut Memory) -> Decision<()> {
+        let Some(SuspectedWriter { found_at, stage: Stage::Checking(written) }) =
+            memory.writers.suspect.take()
+        else {
+            return Ok(());
+        };
+        let is_foreign = |(partition, offsets): &(usize, Range<i64>)| {
+            !offsets.is_empty()
+                && !memory.writers.were_acknowledged(self.state.producers.keys(), *partition, offsets)
+        };
+        let Some((partition, offsets)) = written.into_iter().enumerate().find(is_foreign) else {
+            return Ok(());
+        };
+        let blocker = self.unknown_writer(partition, &offsets);
+        let until = self.now.monotonic.saturating_add(self.settings.back_off);
+        memory.writers.suspect =
+            Some(SuspectedWriter { found_at, stage: Stage::Confirmed { partition, offsets, until } });
+        memory.readiness = ReadinessMemory::default();
+        Err(wait(blocker))
+    }
+
+    fn unknown_writer(&self, partition: usize, offsets: &Range<i64>) -> Blocker {
+        Blocker::UnknownWriter { cluster: self.from.clone(), partition, was: offsets.start, is: offsets.end }
     }
 }
