@@ -55,7 +55,7 @@ pub(crate) struct MigrationFlags {
     /// cluster stays unfenced. Strict mode prefers acl while Java producers are registered.
     #[arg(long, value_enum, help_heading = CUTOVER)]
     fence: Option<FenceArg>,
-    /// Allow Java clients and old SDKs, whose messages may be reordered. Java producers restart at the cutover: their
+    /// Allow Java clients, whose messages may be reordered. Java producers restart at the cutover: their
     /// sends throw or return code 401, typically for under 0.5 s. A Java-only group pauses for 3 to 5 s; see --plan.
     #[arg(long, help_heading = CUTOVER)]
     legacy: bool,

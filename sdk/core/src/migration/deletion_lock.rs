@@ -1,7 +1,7 @@
 //! Keeps migrations of a topic from starting while one of its copies is deleted.
 //!
 //! Brokers have no compare-and-set, and a migration back to a cluster takes only seconds. The lock is an
-//! ephemeral node among the group records that cannot be parsed, and no coordinator of any version starts a
+//! ephemeral node among the group records that cannot be parsed, and no coordinator starts a
 //! migration beside such a node. Its holder then commits the [confirmation](DeletionLock::confirmation),
 //! which fails a coordinator that has read its state earlier.
 

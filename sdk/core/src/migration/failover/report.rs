@@ -94,7 +94,7 @@ impl TrialResult {
     }
 }
 
-/// The fields of a registration that a migration does not wait for. Version 0.1.1 writes only `probe`.
+/// The fields of a registration that a migration does not wait for.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct ClientReport {
     /// Whether a producer can reach its cluster.

@@ -33,7 +33,7 @@ fn a_frozen_producer_pauses_nobody() {
     fails("no check", (Safeguard::ReadinessCheck, PAUSED_IN_VAIN), freezing());
 }
 
-/// The producers of all other scenarios answer at once, as those of earlier releases do.
+/// The producers of all other scenarios answer at once.
 #[test]
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn an_answer_may_wait_for_earlier_sends() {

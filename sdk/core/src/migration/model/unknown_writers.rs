@@ -143,7 +143,7 @@ fn a_late_baseline_includes_an_unregistered_write() {
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn records_that_nobody_reports_only_delay_the_cutover() {
     let scenario = timed(QuietPeriod::InAnyPhase);
-    holds("0.1.0 or acks=0", Scenario { producers_without_ranges: 1, ..scenario.clone() });
+    holds("acks=0", Scenario { producers_without_ranges: 1, ..scenario.clone() });
     holds("departed producer", Scenario { budgets: Budgets { leaves: 1, ..once() }, ..scenario.clone() });
     is_safe("timeout", Scenario { budgets: Budgets { timeouts: 1, ..once() }, ..scenario.clone() });
     holds("acks=1", Scenario { acks_one: true, ..scenario });

@@ -37,7 +37,7 @@ pub(in crate::migration) async fn recheck_java_entries(
 ) -> Result<(), MigrationError> {
     let Some(record) = state.migration() else { return Ok(()) };
     let (Phase::Prepare, Some(target)) = (&record.phase, &record.to) else { return Ok(()) };
-    // Version 0.1.0 has no flags for accepting a risk.
+    // A migration that was stored without a preflight has had no chance to accept a risk.
     let is_unaccepted = |risk| record.had_preflight() && !record.accepts(risk);
     let is_blocking =
         |check: &Check| check.status == CheckStatus::Block && check.risk.is_none_or(is_unaccepted);
