@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{
     Ack, AckPhase, AckedRanges, Mode, Phase, ProducerRoute, Record, Round, TopicView, Versioned, Write,
-    WriteOp, Written, ack::producers_ack, attempts::within_delivery_timeout, producer_route,
+    WriteOp, Written, ack::producers_ack, producer_route, record::within_delivery_timeout,
 };
 use crate::{
     metadata::{

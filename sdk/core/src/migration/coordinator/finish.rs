@@ -30,7 +30,7 @@ pub(super) struct QuietSource {
 }
 
 #[cfg(all(test, not(loom)))]
-impl super::Coordinator {
+impl Coordinator {
     /// The time since which the source has had no write.
     pub(crate) fn source_quiet_since(&self) -> Option<Duration> {
         self.memory.quiet_source.as_ref().map(|source| source.since)
@@ -224,7 +224,7 @@ impl StepContext<'_> {
             return Ok(true);
         }
         match self.state.writes(self.to) {
-            Ok(writes) => Ok(*writes != super::WriteState::Closed),
+            Ok(writes) => Ok(*writes != WriteState::Closed),
             Err(Step::Look(queries)) => Err(Step::Look(queries)),
             Err(_) => Ok(true),
         }

@@ -310,10 +310,7 @@ mod tests {
     use super::*;
     use crate::{
         metadata::Format,
-        migration::{
-            FinishedMigration,
-            failover::{Probe, ProbeOutcome},
-        },
+        migration::failover::{Probe, ProbeOutcome},
     };
 
     fn name(name: &str) -> ClusterName {

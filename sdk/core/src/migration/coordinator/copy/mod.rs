@@ -7,7 +7,7 @@ use self::memory::{Copier, distance};
 use super::{
     Blocker, BrokerQuery, Coordinator, ObservedState, Safeguard, Step,
     context::{Decision, StepContext, wait},
-    memory::{Copier, Memory},
+    memory::Memory,
     without,
 };
 use crate::{
