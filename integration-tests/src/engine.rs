@@ -5,9 +5,9 @@ use std::sync::{
     mpsc::{Receiver, SyncSender, sync_channel},
 };
 
-use zms_sdk::{
-    Message, TopicName,
-    spi::{BlockRecords, EngineError, Outcome, OversizedBatch, ProducerClient, RecordBlock},
+use zms_sdk::{Message, TopicName};
+use zms_sdk_client::engine::{
+    BlockRecords, EngineError, Outcome, OversizedBatch, ProducerClient, RecordBlock,
 };
 
 /// Enqueues a message in a block of its own, and returns the receiver of its outcome.

@@ -8,7 +8,7 @@ use zms_integration_tests::{
     sandbox::orders_and_billing,
     wait::{TIMEOUT, eventually_async},
 };
-use zms_sdk::{Delivery, GroupName, Message, consumer::RetryPolicy};
+use zms_sdk::{Delivery, GroupName, Message, RetryPolicy};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn by_default_only_the_log_has_the_error_of_each_blocked_partition() {

@@ -5,12 +5,13 @@ use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 use clap::Args;
 use tokio::sync::OnceCell;
 use zms_core::{metadata::path, migration::History};
-use zms_sdk::{
+use zms_sdk_client::{
     TopicName, Zms, ZmsBuilder,
+    registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls, port::SharedRegistry},
+};
+use zms_sdk_operator::{
     admin::{Admin, AdminError},
     migration::{CoordinatorConfig, Migrator},
-    registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
-    spi::SharedRegistry,
 };
 
 use crate::{command_line, error::CommandError, time::parse_duration};
@@ -78,7 +79,7 @@ pub(crate) struct Context {
 enum RegistrySource {
     ZooKeeper(RegistryArgs),
     #[cfg(test)]
-    Memory(zms_sdk::testing::MemoryRegistry),
+    Memory(zms_sdk_client::registry::MemoryRegistry),
 }
 
 impl Context {
@@ -94,7 +95,7 @@ impl Context {
     }
 
     #[cfg(test)]
-    pub(crate) fn memory(registry: &zms_sdk::testing::MemoryRegistry, output: Output) -> Self {
+    pub(crate) fn memory(registry: &zms_sdk_client::registry::MemoryRegistry, output: Output) -> Self {
         let source = RegistrySource::Memory(registry.clone());
         Self { source, timeout: Duration::from_secs(5), output, is_cached: false, registry: OnceCell::new() }
     }

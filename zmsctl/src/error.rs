@@ -1,12 +1,10 @@
 //! Command errors, and the exit code of each.
 
-use zms_sdk::{
-    ClusterName, ConnectError, NameError, NotReady, ResolveError, SubscribeError,
-    admin::AdminError,
-    migration::MigrationError,
-    producer::FailureKind,
-    spi::{EngineError, RegistryError},
+use zms_sdk_client::{
+    ClusterName, ConnectError, NameError, NotReady, ResolveError, SubscribeError, engine::EngineError,
+    producer::FailureKind, registry::port::RegistryError,
 };
+use zms_sdk_operator::{admin::AdminError, migration::MigrationError};
 
 use crate::exit::Exit;
 

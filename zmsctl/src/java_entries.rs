@@ -5,10 +5,8 @@ use std::str::FromStr;
 use clap::{Args, Subcommand};
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use zms_sdk::{
-    NameError,
-    admin::{Admin, AdminError, EntryName, Format},
-};
+use zms_sdk_client::NameError;
+use zms_sdk_operator::admin::{Admin, AdminError, EntryName, Format};
 
 use crate::ops::migration::remedy;
 use crate::{

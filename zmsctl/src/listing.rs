@@ -6,7 +6,8 @@ use std::{
 };
 
 use clap::Args;
-use zms_sdk::{ClusterName, admin::Entry};
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::admin::Entry;
 
 use crate::{
     context::Context,

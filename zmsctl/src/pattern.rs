@@ -1,6 +1,6 @@
 //! Names with wildcards, such as `billing-*`.
 
-use zms_sdk::admin::Entry;
+use zms_sdk_operator::admin::Entry;
 
 /// Returns whether `name` has a wildcard: `*`, `?` or a set in brackets.
 pub(crate) fn has_wildcard(name: &str) -> bool {

@@ -3,7 +3,7 @@ use clap::{
     error::{ContextKind, ErrorKind},
 };
 use zms_integration_tests::documents::{Line, command_lines, options};
-use zms_sdk::{spi::Registry, testing::MemoryRegistry};
+use zms_sdk_client::registry::{MemoryRegistry, port::Registry};
 
 use crate::{
     cli::Cli,

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::{Interval, MissedTickBehavior, interval};
-use zms_sdk::consumer::ConsumeFrom;
+use zms_sdk_client::consumer::ConsumeFrom;
 
 /// The last millisecond of the year 9999.
 const LATEST_MS: u64 = 253_402_300_799_999;

@@ -19,9 +19,10 @@ use rdkafka::{
 use zms_integration_tests::services::KafkaCluster;
 use zms_sdk::{
     TopicName,
-    migration::{CoordinatorConfig, MigrationOptions, Migrator, Phase},
+    migration::{MigrationOptions, Phase},
     registry::{ZooKeeper, ZooKeeperOptions},
 };
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 use crate::{
     Failure,

@@ -7,10 +7,11 @@ use tokio::runtime::{Builder, Runtime};
 use zms_integration_tests::services::ZooKeeperServer;
 use zms_sdk::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, BrokerKind, Format, Safety},
+    admin::{Format, Safety},
     registry::{ZooKeeper, ZooKeeperOptions},
-    spi::{ClusterAdmin, Engine, Engines},
 };
+use zms_sdk_client::engine::{ClusterAdmin, Engine, Engines};
+use zms_sdk_operator::admin::{Admin, BrokerKind};
 
 use crate::Failure;
 

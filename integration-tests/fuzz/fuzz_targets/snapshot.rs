@@ -6,15 +6,15 @@ mod file;
 
 /// Stands in for the SDK's module, which `file` imports.
 mod registry {
-    pub(crate) use zms_sdk::spi as port;
+    pub(crate) use zms_sdk_client::registry::port;
 }
 
 use std::{collections::BTreeMap, fs, sync::Arc};
 
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
+use zms_sdk_client::registry::port::Node;
 use zms_core::metadata::ChangeId;
 use zms_fuzz::{SECRET, assert_one_line, temporary_file};
-use zms_sdk::spi::Node;
 
 type Nodes = BTreeMap<Arc<str>, Option<Node>>;
 

@@ -16,10 +16,8 @@ use zms_integration_tests::migration::{
 };
 use zms_integration_tests::multiprocess::{Pauses, ProcessSpec};
 use zms_integration_tests::services::{KafkaCluster, KafkaVersion, Shared};
-use zms_sdk::{
-    admin::Format,
-    migration::{CoordinatorConfig, Mode},
-};
+use zms_sdk::{admin::Format, migration::Mode};
+use zms_sdk_operator::migration::CoordinatorConfig;
 
 type Outcome = Result<(), Box<dyn Error>>;
 

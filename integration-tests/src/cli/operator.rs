@@ -6,10 +6,8 @@ use std::{
 };
 
 use serde_json::Value;
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
-};
+use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
+use zms_sdk_client::registry::port::Registry;
 
 use crate::{
     child::{Background, Exited, feed},

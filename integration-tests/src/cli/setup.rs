@@ -2,7 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zms_sdk::migration::{CoordinatorConfig, MigrationOptions, Migrator};
+use zms_sdk::migration::MigrationOptions;
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 use crate::{
     deployment::Deployment,

@@ -3,11 +3,8 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use zms_core::metadata::{ChangeId, ClusterSpec, SecretsMark};
-use zms_sdk::{
-    ClusterName, TopicName,
-    kafka::KafkaEngine,
-    spi::{ClusterAdmin, Engine},
-};
+use zms_sdk::{ClusterName, TopicName, kafka::KafkaEngine};
+use zms_sdk_client::engine::{ClusterAdmin, Engine};
 
 use crate::{
     services::{KafkaCluster, Shared},

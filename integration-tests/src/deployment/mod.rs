@@ -18,11 +18,12 @@ mod workload_handler;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use zms_sdk::admin::{Admin, Format, Safety};
+use zms_sdk::admin::{Format, Safety};
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
-use zms_sdk::spi::{SessionState, SharedRegistry};
 use zms_sdk::{ClusterName, GroupName, TopicName, Zms, ZmsBuilder};
+use zms_sdk_client::registry::port::{SessionState, SharedRegistry};
+use zms_sdk_operator::admin::Admin;
 
 use crate::cli::Operator;
 use crate::proxy::Proxy;

@@ -5,10 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt as _, stream};
-use zms_sdk::migration::{
-    CoordinatorConfig, DrainOptions, MigrationOptions, MigrationOutcome, Migrator, TopicDrain, TopicState,
-};
+use zms_sdk::migration::{MigrationOptions, MigrationOutcome, TopicDrain, TopicState};
 use zms_sdk::{ClusterName, Subscription, Zms};
+use zms_sdk_operator::migration::{CoordinatorConfig, DrainOptions, Migrator};
 
 use crate::deployment::{CLOSE_TIMEOUT, Deployment, LoadProducer, SendStats, Workload};
 use crate::guarantees::Check;

@@ -5,7 +5,8 @@
 use std::time::Duration;
 
 use zms_sdk::ClusterName;
-use zms_sdk::migration::{CoordinatorConfig, MigrationHandle, MigrationReport, Migrator};
+use zms_sdk::migration::{MigrationHandle, MigrationReport};
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 use crate::deployment::Deployment;
 

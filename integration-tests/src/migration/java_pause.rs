@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use tokio::task::block_in_place;
 use zms_sdk::ClusterName;
-use zms_sdk::migration::{MigrationOptions, Migrator, Mode, Risk};
+use zms_sdk::migration::{MigrationOptions, Mode, Risk};
+use zms_sdk_operator::migration::Migrator;
 
 use crate::deployment::Deployment;
 use crate::java::{Event, RunningService, ZmsConsole, ZmsService};

@@ -5,11 +5,10 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
-use zms_sdk::migration::{
-    CoordinatorConfig, MigrationHandle, MigrationOptions, Migrator, Mode, SafetyOverrides,
-};
+use zms_sdk::migration::{MigrationHandle, MigrationOptions, Mode, SafetyOverrides};
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
 use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 use super::process::{READY, print_line};
 

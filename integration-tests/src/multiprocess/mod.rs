@@ -20,8 +20,8 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use zms_core::metadata::path;
 use zms_core::migration::{Phase, Record};
-use zms_sdk::spi::SharedRegistry;
 use zms_sdk::{ClusterName, GroupName, Subscriber, Subscription, TopicName, Zms};
+use zms_sdk_client::registry::port::SharedRegistry;
 
 use journal::{Entry, Journal, now};
 use journal_set::{JournalScope, JournalSet};

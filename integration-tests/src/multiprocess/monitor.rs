@@ -8,7 +8,7 @@ use tokio::task::JoinHandle;
 use zms_core::metadata::path;
 use zms_core::migration::{Phase, Record};
 use zms_sdk::TopicName;
-use zms_sdk::spi::SharedRegistry;
+use zms_sdk_client::registry::port::SharedRegistry;
 
 use super::journal::{Entry, Journal, now};
 use crate::deployment::{Deployment, OffsetQuery, OffsetWatcher};

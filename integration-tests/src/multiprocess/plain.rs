@@ -16,10 +16,10 @@ use rdkafka::{ClientConfig, ClientContext, Message as _};
 use tokio::sync::{Notify, oneshot, watch};
 use zms_core::metadata::path;
 use zms_core::verify::{Position, Stream, stamp};
-use zms_sdk::admin::Admin;
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
-use zms_sdk::spi::{ChangeListener, SharedRegistry};
 use zms_sdk::{GroupName, TopicName};
+use zms_sdk_client::registry::port::{ChangeListener, SharedRegistry};
+use zms_sdk_operator::admin::Admin;
 
 use super::journal::{Entry, Journal, Span, now};
 use super::process::{READY, print_line};

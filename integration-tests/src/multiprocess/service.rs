@@ -9,9 +9,9 @@ use futures_util::future::{select, try_join_all};
 use serde::{Deserialize, Serialize};
 use tokio::sync::oneshot;
 use zms_core::verify::read_stamp;
-use zms_sdk::consumer::{Exhausted, RetryPolicy};
 use zms_sdk::producer::ProducerOptions;
 use zms_sdk::{Delivery, Subscription, Zms};
+use zms_sdk::{RetryPolicy, consumer::Exhausted};
 
 use super::journal::Journal;
 use super::process::{ASSIGNED, READY, print_line};

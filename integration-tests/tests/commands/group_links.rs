@@ -11,7 +11,7 @@ use zms_integration_tests::{
     kafka::{PlainRecord, write_records},
     services::Shared,
 };
-use zms_sdk::spi::Registry;
+use zms_sdk_client::registry::port::Registry;
 
 /// Has the topic `$T` on a, and no group.
 fn deployment(options: &str) -> Deployment {

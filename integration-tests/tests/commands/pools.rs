@@ -9,7 +9,8 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared},
     wait::TIMEOUT,
 };
-use zms_sdk::{Message, Zms, spi::Registry};
+use zms_sdk::{Message, Zms};
+use zms_sdk_client::registry::port::Registry;
 
 fn entry(fixture: &Deployment, topic: &str) -> Value {
     let shown = fixture.run(&format!("topic list {topic} --no-broker-checks -o json")).expect(0).json();

@@ -13,11 +13,11 @@ use zms_integration_tests::{
     wait::{TIMEOUT, eventually},
 };
 use zms_sdk::{
-    Delivery, Subscriber, Subscription,
+    Delivery, ShutdownError, Subscriber, Subscription,
     consumer::{
         AssignmentChange,
         AssignmentKind::{self, Assigned, Revoked},
-        SeekTo, ShutdownError,
+        SeekTo,
     },
     producer::FailureKind,
     status::{Cause, Health},

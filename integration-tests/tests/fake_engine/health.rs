@@ -10,9 +10,9 @@ use zms_integration_tests::{
 use zms_sdk::{
     Delivery, RetryPolicy, Subscription,
     producer::FailureKind,
-    spi::EngineError,
     status::{Cause, Failure, Failures, Fault, Health, PersistentFailureKind},
 };
+use zms_sdk_client::engine::EngineError;
 
 use crate::{
     fake::{Event, failure},

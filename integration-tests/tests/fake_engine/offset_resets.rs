@@ -5,7 +5,8 @@ use zms_integration_tests::{
     recorder::Recorder,
     wait::{TIMEOUT, eventually},
 };
-use zms_sdk::{consumer::SeekTo, spi::TopicId};
+use zms_sdk::consumer::SeekTo;
+use zms_sdk_client::engine::TopicId;
 
 use crate::{
     fake::Event,

@@ -11,8 +11,8 @@ use zms_integration_tests::{
     wait::{TIMEOUT, eventually},
 };
 use zms_sdk::{
-    Delivery, Subscription,
-    consumer::{Batch, SeekError, SeekTo, ShutdownError},
+    Delivery, ShutdownError, Subscription,
+    consumer::{Batch, SeekError, SeekTo},
     producer::FailureKind,
     status::{Cause, Health},
 };

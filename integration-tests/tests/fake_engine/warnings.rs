@@ -15,10 +15,11 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     ClusterName, GroupName, RetryPolicy, SubscribeError, TopicName, Zms,
-    admin::{Admin, Format},
+    admin::Format,
     consumer::{DeadLetter, DeadLetterCallback, DeadLetterSink, Exhausted},
     testing::MemoryRegistry,
 };
+use zms_sdk_operator::admin::Admin;
 
 use crate::{
     fake::{Event, FakeCluster},

@@ -8,8 +8,8 @@ use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::eventually;
 use zms_sdk::ClusterName;
 use zms_sdk::admin::Safety;
-use zms_sdk::consumer::PauseReason;
 use zms_sdk::producer::ProducerOptions;
+use zms_sdk::status::PauseReason;
 
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(40);
 /// Disables the switch timeout, so that members leave only because the cluster is unreachable.

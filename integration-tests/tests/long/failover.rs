@@ -15,10 +15,7 @@ use zms_integration_tests::{
     services::{Broker, KafkaCluster, Quota, Shared},
     wait::{await_that, within},
 };
-use zms_sdk::{
-    Zms,
-    consumer::{Exhausted, RetryPolicy},
-};
+use zms_sdk::{RetryPolicy, Zms, consumer::Exhausted};
 
 /// The longest time from the end of a cluster's writes to an acknowledgement by the standby.
 const LIMIT: Duration = Duration::from_secs(15);

@@ -14,12 +14,12 @@ use zms_integration_tests::{
 use zms_sdk::{
     ClusterName, GroupName, Message, Subscriber, Zms,
     admin::ClusterMeta,
-    consumer::Health,
-    migration::{MigrationOptions, Migrator},
+    migration::MigrationOptions,
     producer::ProducerOptions,
-    spi::{CommittedOffset, Engine as _, EngineError, Engines},
-    status::PauseReason,
+    status::{Health, PauseReason},
 };
+use zms_sdk_client::engine::{CommittedOffset, Engine as _, EngineError, Engines};
+use zms_sdk_operator::migration::Migrator;
 
 /// A rebalance that waits for a member's old id takes this long.
 const SESSION: Duration = Duration::from_secs(20);

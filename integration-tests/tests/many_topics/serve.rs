@@ -9,7 +9,7 @@ use zms_integration_tests::{
     services::Shared,
     wait::{await_that, block_on},
 };
-use zms_sdk::spi::Registry;
+use zms_sdk_client::registry::port::Registry;
 
 const TOPICS: usize = 1000;
 const WITH_STANDBY: usize = 100;

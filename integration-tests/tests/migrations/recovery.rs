@@ -16,7 +16,7 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared, ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
     wait::{TIMEOUT, await_that},
 };
-use zms_sdk::spi::Op;
+use zms_sdk_client::registry::port::Op;
 
 /// The starts of the lines that offer a command.
 const AFTER_FIX: &str = "fix this, then run";

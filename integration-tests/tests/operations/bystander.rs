@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zms_integration_tests::wait::TIMEOUT;
-use zms_sdk::spi::LogRange;
+use zms_sdk_client::engine::LogRange;
 
 use crate::site::{CLUSTERS, Site};
 

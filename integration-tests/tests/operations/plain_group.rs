@@ -11,7 +11,8 @@ use zms_integration_tests::{
     kafka::{admin, client_with},
     wait::{TIMEOUT, await_that, block_on},
 };
-use zms_sdk::{GroupName, spi::CommittedOffset};
+use zms_sdk::GroupName;
+use zms_sdk_client::engine::CommittedOffset;
 
 use crate::{
     ledger::{Entry, Fate},

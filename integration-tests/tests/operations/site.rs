@@ -10,10 +10,8 @@ use zms_integration_tests::{
     services::{KafkaCluster, RocketMqCluster, RocketMqVersion, SlowGroups, ZooKeeperServer},
     wait::{TIMEOUT, retry},
 };
-use zms_sdk::{
-    admin::Admin,
-    spi::{ClusterAdmin, Engine, Engines, LogRange},
-};
+use zms_sdk_client::engine::{ClusterAdmin, Engine, Engines, LogRange};
+use zms_sdk_operator::admin::Admin;
 
 use crate::commands::{DRAWN, READ_ONLY};
 

@@ -23,10 +23,8 @@ use zms_integration_tests::{
     services::KafkaCluster,
     wait::{await_that, block_on},
 };
-use zms_sdk::{
-    Subscription, Zms,
-    admin::{Admin, Format},
-};
+use zms_sdk::{Subscription, Zms, admin::Format};
+use zms_sdk_operator::admin::Admin;
 
 /// The topic of the plain producer.
 pub(crate) const LOGS: &str = "app.logs-0";

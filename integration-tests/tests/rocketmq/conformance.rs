@@ -10,8 +10,8 @@ use zms_sdk::{
     Delivery, Message, Outcome, RetryPolicy, SendError, Zms,
     consumer::{ConsumeFrom, Exhausted, Ordering, SeekTo},
     producer::{FailureKind, SendOutcome},
-    spi::{CommittedOffset, NewTopic},
 };
+use zms_sdk_client::engine::{CommittedOffset, NewTopic};
 
 use crate::site::{join, numbered, on_each_engine};
 

@@ -16,20 +16,24 @@ use std::{
 use anyhow::{Context, Result, ensure};
 use parking_lot::Mutex;
 use serde_json::json;
-use zms_core::migration::failover::Writes;
+use zms_core::{
+    metadata::{ChangeId, ClusterSpec, SecretsMark},
+    migration::failover::Writes,
+};
 use zms_integration_tests::{
     engine::produce,
     proxy::{Proxy, RocketMqFrame},
     services::{RocketMqCluster, RocketMqVersion},
     wait::{TIMEOUT, await_some, await_that, retry},
 };
-use zms_sdk::{
-    rocketmq::RocketMqEngine,
-    spi::{
-        AssignmentListener, ChangeId, ClusterSpec, CommittedOffset, ConsumerClient, ConsumerControl,
-        ConsumerSpec, Engine, Membership, Message, MigrationClient, MigrationEngine, NewTopic, Outcome,
-        ProducerClient, ProducerSpec, SecretsMark, Start,
+use zms_sdk::Message;
+use zms_sdk_client::{
+    engine::{
+        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, ConsumerSpec, Engine,
+        Membership, NewTopic, Outcome, ProducerClient, ProducerSpec, Start,
+        migration::{MigrationClient, MigrationEngine},
     },
+    rocketmq::RocketMqEngine,
 };
 
 use self::Request::{

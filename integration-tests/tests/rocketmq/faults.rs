@@ -16,8 +16,8 @@ use zms_integration_tests::{
 use zms_sdk::{
     Message,
     producer::{FailureKind, SendOutcome},
-    spi::MigrationEngine,
 };
+use zms_sdk_client::engine::migration::MigrationEngine;
 
 use crate::site::{Site, add_rocketmq, join, numbered, on_each_version, prepare, shared, spec_of};
 

@@ -11,8 +11,8 @@ use zms_integration_tests::{
 use zms_sdk::{
     Message, Zms,
     consumer::{ConsumeFrom, SeekTo},
-    spi::CommittedOffset,
 };
+use zms_sdk_client::engine::CommittedOffset;
 
 use crate::site::{Site, join, numbered, on_each_engine, on_each_version, prepare};
 

@@ -7,6 +7,7 @@ use std::{
 };
 
 use serde_json::{Value, json};
+use zms_core::metadata::ClusterSpec;
 use zms_integration_tests::{
     cli::{Operator, block_on},
     recorder::Recorder,
@@ -15,9 +16,12 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     ClusterName, GroupName, Message, Receipt, Subscriber, Subscription, TopicName, Zms,
+    migration::{MigrationOptions, MigrationOutcome, Mode, Risk},
+};
+use zms_sdk_client::engine::{ClusterAdmin, Engine, Engines};
+use zms_sdk_operator::{
     admin::Admin,
-    migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Mode, Risk},
-    spi::{ClusterAdmin, ClusterSpec, Engine, Engines},
+    migration::{CoordinatorConfig, Migrator},
 };
 
 /// Moves this process into its network namespace. Every test calls this first.

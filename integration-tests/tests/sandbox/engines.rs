@@ -7,23 +7,24 @@ use std::{
 };
 
 use tokio::time::timeout;
-use zms_core::metadata::name::TopicName;
+use zms_core::metadata::{BrokerKind, ClusterSpec, name::TopicName};
 use zms_integration_tests::{
     recorder::Recorder,
     wait::{TIMEOUT, eventually_async},
 };
 use zms_sdk::{
-    Message, ResolveError,
-    consumer::ConsumeFrom,
-    kafka::KafkaEngine,
-    migration::{CoordinatorConfig, MigrationOptions, Migrator},
-    spi::{
-        AssignmentListener, BrokerKind, ClusterAdmin, ClusterSpec, ConsumerClient, ConsumerSpec, Engine,
-        EngineError, Engines, GroupDescription, HistoryCopier, MigrationClient, MigrationEngine, OpenError,
-        Partitioner, ProducerClient, ProducerSpec, SharedRegistry,
-    },
+    Message, ResolveError, consumer::ConsumeFrom, kafka::KafkaEngine, migration::MigrationOptions,
     testing::Sandbox,
 };
+use zms_sdk_client::{
+    engine::{
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError, Engines,
+        GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec,
+        migration::{HistoryCopier, MigrationClient, MigrationEngine},
+    },
+    registry::port::SharedRegistry,
+};
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 /// Records which clients it opens, and delegates to Kafka.
 #[derive(Debug, Default)]

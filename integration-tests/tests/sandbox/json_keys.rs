@@ -11,13 +11,11 @@ use zms_integration_tests::{
 use zms_sdk::{
     ClusterName, Message, Outcome, RetryPolicy,
     consumer::Ordering,
-    migration::{
-        AckStatus, ClientRole, DrainProgress, FailoverState, MigrationOptions, MigrationOutcome,
-        ReopenOutcome, TopicDrain, TopicState,
-    },
-    spi::{Registry, SessionState},
+    migration::{DrainProgress, MigrationOptions, MigrationOutcome, TopicDrain, TopicState},
     status::{Cause, Health, MigrationWait, PauseReason, PersistentFailureKind, State},
 };
+use zms_sdk_client::registry::port::{Registry, SessionState};
+use zms_sdk_operator::migration::{AckStatus, ClientRole, FailoverState, ReopenOutcome};
 
 /// Returns a sample of the previous release's JSON.
 fn sample(name: &str) -> Value {

@@ -18,11 +18,14 @@ use zms_sdk::{
     Message, SendError, TopicName, Zms,
     kafka::KafkaEngine,
     producer::{FailureKind, FullCause, ProducerOptions, Profile},
-    spi::{
-        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
-        GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec, SharedRegistry,
-    },
     testing::{Api, BrokerError},
+};
+use zms_sdk_client::{
+    engine::{
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
+        GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec,
+    },
+    registry::port::SharedRegistry,
 };
 
 const BUFFER: usize = 1 << 20;

@@ -11,10 +11,10 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     ClusterName, Delivery, Message, Outcome, Receipt, SendError, Subscription, Zms,
-    spi::Registry,
     status::{Cause, Health},
     testing::{Fault, MemoryRegistry, Sandbox},
 };
+use zms_sdk_client::registry::port::Registry;
 
 type Sending = JoinHandle<Result<Receipt, SendError>>;
 

@@ -9,10 +9,10 @@ use zms_integration_tests::{
 use zms_sdk::{
     ClusterName, GroupName, Message, Subscription, Zms,
     admin::{AdminError, ClusterMeta, GroupMeta, Safety, TopicMeta},
-    spi::{Op, Registry},
     status::{Cause, Health},
     testing::Sandbox,
 };
+use zms_sdk_client::registry::port::{Op, Registry};
 
 /// Changes an entry without the checks of the admin API, as another tool would.
 macro_rules! edit {

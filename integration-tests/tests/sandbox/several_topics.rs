@@ -18,8 +18,8 @@ use zms_integration_tests::{
 use zms_sdk::{
     Delivery, GroupName, Message, Subscription, TopicName, Zms,
     admin::{AdminError, Format, GroupMeta, Safety},
-    consumer::{AssignmentChange, AssignmentKind, AssignmentStrategy, Cause, SeekError, SeekTo},
-    status::Health,
+    consumer::{AssignmentChange, AssignmentKind, AssignmentStrategy, SeekError, SeekTo},
+    status::{Cause, Health},
     testing::Sandbox,
 };
 

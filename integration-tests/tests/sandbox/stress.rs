@@ -12,9 +12,10 @@ use std::{
 use bytes::Bytes;
 use zms_integration_tests::wait::{TIMEOUT, eventually_some};
 use zms_sdk::{
-    ClusterName, Message, SendError, TopicName, Zms, admin::Safety, producer::ProducerOptions, spi::Registry,
+    ClusterName, Message, SendError, TopicName, Zms, admin::Safety, producer::ProducerOptions,
     testing::Sandbox,
 };
+use zms_sdk_client::registry::port::Registry;
 
 /// A xorshift generator, so that a seed always gives the same run.
 struct Xorshift(u64);

@@ -17,13 +17,14 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     ClusterName, GroupName, Message, TopicName, Zms,
-    admin::{Admin, Format},
+    admin::Format,
     kafka::{KafkaEngine, Token},
     producer::ProducerOptions,
     registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
     status::{Cause, Health},
 };
+use zms_sdk_client::registry::port::Registry;
+use zms_sdk_operator::admin::Admin;
 
 use crate::{SECRET, certificates::Authority, logs};
 

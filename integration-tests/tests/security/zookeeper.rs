@@ -10,8 +10,8 @@ use zms_integration_tests::{
 use zms_sdk::{
     Zms, ZmsBuilder,
     registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls},
-    spi::{RegistryError, SessionState, SharedRegistry},
 };
+use zms_sdk_client::registry::port::{RegistryError, SessionState, SharedRegistry};
 
 use crate::{
     SECRET,

@@ -8,12 +8,12 @@ use zms_sdk::admin::Format;
 use zms_sdk::producer::FailureKind;
 use zms_sdk::producer::{ProducerOptions, SendOutcome};
 use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
-use zms_sdk::spi::Registry as _;
 use zms_sdk::{
     ClusterName, Delivery, GroupName, Message, Outcome, ResolveError, SendError, SubscribeError,
     Subscription, TopicName, Zms,
 };
 use zms_sdk::{consumer::IntoOutcome, status::State};
+use zms_sdk_client::registry::port::Registry as _;
 
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(5);
 const DELIVERY_TIMEOUT: &str = "9000";

@@ -7,10 +7,8 @@ use zms_integration_tests::{
     services::KafkaCluster,
     wait::await_that,
 };
-use zms_sdk::{
-    admin::Admin,
-    spi::{Engines, MigrationEngine},
-};
+use zms_sdk_client::engine::{Engines, migration::MigrationEngine};
+use zms_sdk_operator::admin::Admin;
 
 /// The broker's session expires between any two of its heartbeats.
 #[test]

@@ -6,8 +6,9 @@ use futures_util::{FutureExt, future::BoxFuture};
 use tokio::sync::{Mutex, OwnedMutexGuard, oneshot, watch};
 use zms_sdk::{
     Subscriber,
-    consumer::{AssignmentChange, AssignmentKind, CallbackCall},
+    consumer::{AssignmentChange, AssignmentKind},
 };
+use zms_sdk_client::consumer::CallbackCall;
 
 /// Starts a call in the other language, without blocking.
 pub type StartCall = Arc<dyn Fn(AssignmentCall) + Send + Sync>;

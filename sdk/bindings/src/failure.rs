@@ -2,12 +2,9 @@
 
 use zms_sdk::{
     CloseError, ConnectError, NotReady, ResolveError, SendError, ShutdownError, SubscribeError,
-    config::ConfigError,
-    consumer::{Fault, SeekError},
-    producer::{self, SendOutcome},
-    spi::RegistryError,
-    testing::SandboxError,
+    config::ConfigError, consumer::SeekError, producer::SendOutcome, status::Fault, testing::SandboxError,
 };
+use zms_sdk_client::{producer, registry::port::RegistryError};
 
 /// The class of a [`Failure`]. The bindings rely on the numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,9 @@
 use zms_core::metadata::input;
 use zms_sdk::{
     Subscription,
-    consumer::{ConsumeFrom, ExternalWorker, SeekTo},
+    consumer::{ConsumeFrom, SeekTo},
 };
+use zms_sdk_client::consumer::ExternalWorker;
 
 use crate::{
     assignment::{self, StartCall},

@@ -6,10 +6,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_sdk::{
-    Delivery, Outcome,
-    consumer::{ExternalWorker, Work},
-};
+use zms_sdk::{Delivery, Outcome};
+use zms_sdk_client::consumer::{ExternalWorker, Work};
 
 use crate::{
     encoding::{Slice, put_delivery},

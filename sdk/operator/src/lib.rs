@@ -4,5 +4,3 @@
 
 pub mod admin;
 pub mod migration;
-
-use zms_sdk_client::{config, consumer, engine, producer, registry, routing, settings, util};

@@ -10,10 +10,8 @@ use std::{
 use parking_lot::Mutex;
 use pyo3::{IntoPyObjectExt, prelude::*};
 use zms_bindings::ProcessLocal;
-use zms_sdk::{
-    Outcome,
-    consumer::{ExternalWorker, Work},
-};
+use zms_sdk::Outcome;
+use zms_sdk_client::consumer::{ExternalWorker, Work};
 
 use crate::{
     delivery::Delivery,

@@ -13,8 +13,7 @@ use zms_core::{
         TopicAccess, TopicFacts, WriteFence, WriteState,
     },
 };
-
-use crate::{
+use zms_sdk_client::{
     engine::{
         ClusterAdmin, Engine, EngineError, FailureKind, NewTopic, OpenError,
         inspect::Inspector,
@@ -25,9 +24,10 @@ use crate::{
         survey::{Survey, WatchedTopics},
         topic_admin::TopicAdmin,
     },
-    kafka::KafkaEngine,
     registry::port::SharedRegistry,
 };
+
+use crate::kafka::KafkaEngine;
 
 /// Returns short waits. A sandbox has no lagging replicas and no unregistered producers.
 pub(super) fn settings() -> CoordinatorConfig {

@@ -10,6 +10,8 @@ use zms_core::{
         property::{Scope, check},
     },
 };
+use zms_sdk_client::consumer::DEAD_LETTER_PREFIX;
+use zms_sdk_operator::{admin::Admin, migration::Migrator};
 
 use super::{
     FAST_GROUP_PROPERTIES, MockCluster, MockClusterError,
@@ -17,10 +19,9 @@ use super::{
 };
 use crate::{
     ConnectError, Zms, ZmsBuilder,
-    admin::{Admin, AdminError, Format, GroupMeta, Safety},
-    consumer::DEAD_LETTER_PREFIX,
-    migration::{MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState},
-    registry::MemoryRegistry,
+    admin::{AdminError, Format, GroupMeta, Safety},
+    migration::{MigrationError, MigrationOptions, MigrationReport, TopicDrain, TopicState},
+    testing::MemoryRegistry,
 };
 
 /// In-process Kafka clusters with a registry, for testing services that use this SDK.

@@ -6,10 +6,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use clap::Args;
 use zms_core::metadata::property::alias::canonical;
-use zms_sdk::{
-    ClusterName,
-    admin::{Admin, AdminError, Format, GrayRelease, Safety},
-};
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::admin::{Admin, AdminError, Format, GrayRelease, Safety};
 
 use crate::{ops::brokers::configs, output::print::note, time::parse_duration};
 

@@ -2,7 +2,8 @@
 
 use clap::Args;
 use serde_json::json;
-use zms_sdk::{GroupName, TopicName, admin::Admin};
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::admin::Admin;
 
 use crate::{
     error::CommandError,

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use serde_json::json;
-use zms_sdk::{
+use zms_sdk_client::{
     ZmsBuilder,
     config::{ConfigError, ConfigFault},
 };

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use zms_core::zmsctl;
-use zms_sdk::GroupName;
+use zms_sdk_client::GroupName;
 
 use crate::{
     context::Context,

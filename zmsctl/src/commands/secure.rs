@@ -4,11 +4,8 @@ use std::collections::BTreeSet;
 
 use clap::Args;
 use zms_core::migration::registration::RegistrationName;
-use zms_sdk::{
-    admin::AdminError,
-    registry::{SecureReport, SecureRequest, ZooKeeper},
-    spi::RegistryError,
-};
+use zms_sdk_client::registry::{SecureReport, SecureRequest, ZooKeeper, port::RegistryError};
+use zms_sdk_operator::admin::AdminError;
 
 use crate::{
     context::{Context, Credential},

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use futures_util::{StreamExt, stream};
 use serde_json::{Value, json};
-use zms_sdk::admin::{AdminError, BackupState};
+use zms_sdk_operator::admin::{AdminError, BackupState};
 
 use crate::{
     context::Context,

@@ -8,10 +8,8 @@ use std::{
 
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 use serde_json::json;
-use zms_sdk::{
-    GroupName,
-    migration::{Blocker, MigrationProgress, Phase, Warning},
-};
+use zms_sdk_client::GroupName;
+use zms_sdk_operator::migration::{Blocker, MigrationProgress, Phase, Warning};
 
 use crate::{
     context::Output,

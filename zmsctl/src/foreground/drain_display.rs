@@ -9,10 +9,8 @@ use std::{
 use indicatif::ProgressBar;
 use serde_json::json;
 use zms_core::consumer::retry_topic;
-use zms_sdk::{
-    GroupName, TopicName,
-    migration::{DrainProgress, Phase, TopicDrain, TopicState, Warning},
-};
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::migration::{DrainProgress, Phase, TopicDrain, TopicState, Warning};
 
 use super::{
     display::{self, TICK},

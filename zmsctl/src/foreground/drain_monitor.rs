@@ -5,11 +5,9 @@ use std::collections::{BTreeMap, HashSet};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
-    migration::{
-        ClusterDrain, DrainProgress, MigrationError, MigrationOutcome, Preflight, TopicDrain, TopicState,
-    },
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{
+    ClusterDrain, DrainProgress, MigrationError, MigrationOutcome, Preflight, TopicDrain, TopicState,
 };
 
 use super::{

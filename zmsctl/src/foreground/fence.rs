@@ -9,12 +9,9 @@ use zms_core::{
     migration::{PastCutoverOffsets, Record, Risk},
     zmsctl,
 };
-use zms_sdk::{
-    GroupName, TopicName,
-    migration::{
-        DrainProgress, FenceKind, MigrationOutcome, MigrationReport, Migrator, TopicState,
-        hand_over::HandOver,
-    },
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::migration::{
+    DrainProgress, FenceKind, MigrationOutcome, MigrationReport, Migrator, TopicState, hand_over::HandOver,
 };
 
 use super::plain_groups;

@@ -4,11 +4,9 @@ use std::future::Future;
 
 use tokio::time::{Instant, timeout};
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
-    migration::{
-        Blocker, MigrationError, MigrationHandle, MigrationOutcome, MigrationProgress, Phase, Warning,
-    },
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{
+    Blocker, MigrationError, MigrationHandle, MigrationOutcome, MigrationProgress, Phase, Warning,
 };
 
 use super::{

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use zms_sdk::migration::{Check, CheckStatus, Remedy, Risk};
+use zms_sdk_operator::migration::{Check, CheckStatus, Remedy, Risk};
 
 use super::plan::Plan;
 use crate::{

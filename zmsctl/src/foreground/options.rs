@@ -3,10 +3,8 @@
 use std::{num::NonZeroU64, time::Duration};
 
 use clap::{Args, ValueEnum};
-use zms_sdk::{
-    ClusterName,
-    migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk},
-};
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::migration::{CoordinatorConfig, FenceKind, MigrationOptions, Migrator, Mode, Risk};
 
 use crate::{context::Context, error::CommandError, ops::migration::request::Request, time::parse_duration};
 

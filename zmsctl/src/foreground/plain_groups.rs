@@ -1,10 +1,8 @@
 //! Adds the states of a topic's plain groups to a report or a status.
 
 use serde_json::{Value, json};
-use zms_sdk::{
-    TopicName,
-    migration::{MigrationError, Migrator, hand_over::HandOver},
-};
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{MigrationError, Migrator, hand_over::HandOver};
 
 use crate::{ops::migration::plain_groups, wrap};
 

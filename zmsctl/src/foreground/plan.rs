@@ -3,10 +3,8 @@
 use std::fmt::Display;
 
 use serde_json::{Value, json};
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{Blocker, Check, Mode, Phase, Preflight, TopicPlan},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{Blocker, Check, Mode, Phase, Preflight, TopicPlan};
 
 use crate::{
     error::CommandError,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use zms_core::zmsctl;
-use zms_sdk::migration::{MigrationOutcome, MigrationReport};
+use zms_sdk_operator::migration::{MigrationOutcome, MigrationReport};
 
 use crate::{
     error::CommandError,

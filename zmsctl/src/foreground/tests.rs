@@ -1,10 +1,8 @@
 use std::time::{Duration, Instant};
 
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    migration::{
-        AckStatus, Blocker, ClientProgress, ClientRole, GroupProgress, MigrationProgress, Mode, Phase,
-    },
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::migration::{
+    AckStatus, Blocker, ClientProgress, ClientRole, GroupProgress, MigrationProgress, Mode, Phase,
 };
 
 use super::display::Lines;

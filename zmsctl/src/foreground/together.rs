@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{DrainProgress, Migrator, failure_topics::Selection},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{DrainProgress, Migrator, failure_topics::Selection};
 
 use super::{
     drain_monitor::{RESULTS, Style, Watcher, row},

@@ -2,10 +2,8 @@
 
 use serde_json::json;
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
-    migration::{Check, CheckStatus, MigrationReport, hand_over::NEW_PARTITIONS},
-};
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{Check, CheckStatus, MigrationReport, hand_over::NEW_PARTITIONS};
 
 use super::report;
 use crate::{

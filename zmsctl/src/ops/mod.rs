@@ -20,7 +20,7 @@ pub(crate) mod repair;
 
 use std::time::Duration;
 
-use zms_sdk::Outcome;
+use zms_sdk_client::Outcome;
 
 /// The number of entries that are read, checked or written at a time.
 pub(crate) const CONCURRENCY: usize = 32;

@@ -8,7 +8,8 @@ use std::{
     },
 };
 
-use zms_sdk::{admin::AdminError, spi::RegistryError};
+use zms_sdk_client::registry::port::RegistryError;
+use zms_sdk_operator::admin::AdminError;
 
 use crate::{error::CommandError, exit::Exit};
 

@@ -1,7 +1,7 @@
 //! Formats the content and the location of a message. `produce --input json` reads the JSON form.
 
 use serde_json::{Map, Value, json};
-use zms_sdk::{ClusterName, Receipt, TopicName, spi::Record};
+use zms_sdk_client::{ClusterName, Receipt, TopicName, engine::Record};
 
 use crate::text::{display_bytes, insert_bytes, sanitize};
 

@@ -1,7 +1,7 @@
 //! Shows the loads of a pool, and the choice of a cluster.
 
 use serde_json::json;
-use zms_sdk::ClusterName;
+use zms_sdk_client::ClusterName;
 
 use super::{print::note, view::list};
 use crate::{

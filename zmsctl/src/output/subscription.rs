@@ -8,9 +8,9 @@ use tokio::{
     time::{Instant, interval, sleep_until},
 };
 use zms_core::text::escaped;
-use zms_sdk::{
+use zms_sdk_client::{
     Delivery, Outcome, RetryPolicy, Subscriber, Subscription, Zms,
-    spi::Record,
+    engine::Record,
     status::{Inspection, PersistentFailureKind, State},
 };
 

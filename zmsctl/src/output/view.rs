@@ -2,7 +2,7 @@
 
 use comfy_table::{ContentArrangement, Table, presets};
 use serde_json::{Map, Value};
-use zms_sdk::admin::Entry;
+use zms_sdk_operator::admin::Entry;
 
 use crate::{context::Output, error::CommandError, ops::problem::PROBLEM, text::sanitize};
 

@@ -3,10 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use zms_core::migration::failover::ClientReport;
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, GroupMeta, Safety},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, GroupMeta, Safety};
 
 use super::print::note;
 use crate::{

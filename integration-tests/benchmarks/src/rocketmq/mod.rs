@@ -16,7 +16,8 @@ use zms_integration_tests::{
     proxy::Proxy,
     services::{RocketMqCluster, RocketMqVersion, confine_to_loopback, jar_directory},
 };
-use zms_sdk::{admin::BrokerKind, spi::NewTopic};
+use zms_sdk_client::engine::NewTopic;
+use zms_sdk_operator::admin::BrokerKind;
 
 use crate::{
     Failure, child,

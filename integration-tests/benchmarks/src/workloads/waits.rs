@@ -13,7 +13,8 @@ use std::{
 };
 
 use tokio::sync::mpsc;
-use zms_sdk::{Delivery, Outcome, consumer};
+use zms_sdk::{Delivery, Outcome};
+use zms_sdk_client::consumer;
 
 use super::{
     AbsoluteGoal, Incumbent, Metric, TopicSetup, Workload, java, payload,

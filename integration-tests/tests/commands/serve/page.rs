@@ -9,7 +9,7 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared},
     wait::{TIMEOUT, await_that},
 };
-use zms_sdk::spi::{Op, Registry};
+use zms_sdk_client::registry::port::{Op, Registry};
 
 use super::browser::Browser;
 

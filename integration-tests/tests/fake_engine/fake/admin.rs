@@ -6,7 +6,7 @@ use zms_core::{
     metadata::name::{GroupName, TopicName},
     migration::TopicAccess,
 };
-use zms_sdk::spi::{
+use zms_sdk_client::engine::{
     BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, ConsumerControl, EngineError,
     GroupDescription, GroupMember, LogRange, NewTopic, TopicInfo,
 };

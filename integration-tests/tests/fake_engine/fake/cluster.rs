@@ -5,7 +5,7 @@ use std::{
     task::Waker,
 };
 
-use zms_sdk::spi::{ConsumerSpec, Membership, OpenError};
+use zms_sdk_client::engine::{ConsumerSpec, Membership, OpenError};
 
 use super::{
     log::{Log, StoredRecord},

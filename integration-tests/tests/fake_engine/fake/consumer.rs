@@ -8,12 +8,10 @@ use std::{
 };
 
 use zms_core::consumer::backpressure::PollSize;
-use zms_sdk::{
-    producer::FailureKind,
-    spi::{
-        AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, EngineError,
-        FetchObstacle, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
-    },
+use zms_sdk::producer::FailureKind;
+use zms_sdk_client::engine::{
+    AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, EngineError,
+    FetchObstacle, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
 };
 
 use super::{

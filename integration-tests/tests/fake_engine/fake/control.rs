@@ -2,9 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zms_sdk::{
-    producer::FailureKind,
-    spi::{CommittedOffset, ConsumerControl, EngineError, LogRange, OwnershipDeadline, Start, TopicMetadata},
+use zms_sdk::producer::FailureKind;
+use zms_sdk_client::engine::{
+    CommittedOffset, ConsumerControl, EngineError, LogRange, OwnershipDeadline, Start, TopicMetadata,
 };
 
 use super::{cluster::FakeCluster, failure, state::State};

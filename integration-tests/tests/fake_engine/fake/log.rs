@@ -1,10 +1,8 @@
 //! A fake partition's log.
 
 use zms_core::consumer::backpressure::Load;
-use zms_sdk::{
-    Message,
-    spi::{Records, RecordsBuilder},
-};
+use zms_sdk::Message;
+use zms_sdk_client::engine::{Records, RecordsBuilder};
 
 #[derive(Debug, Default, Clone)]
 pub(super) struct Log {

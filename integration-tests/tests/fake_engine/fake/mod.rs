@@ -14,12 +14,13 @@ use std::{
 };
 
 use zms_core::metadata::ClusterSpec;
-use zms_sdk::{
-    producer::FailureKind,
-    spi::{
+use zms_sdk::producer::FailureKind;
+use zms_sdk_client::{
+    engine::{
         AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerSpec, Engine, EngineError,
-        GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec, SharedRegistry,
+        GroupDescription, OpenError, Partitioner, ProducerClient, ProducerSpec,
     },
+    registry::port::SharedRegistry,
 };
 
 use self::{admin::FakeAdmin, consumer::FakeClient, control::FakeControl};

@@ -5,10 +5,8 @@ use std::{
     time::Duration,
 };
 
-use zms_sdk::{
-    producer::FailureKind,
-    spi::{CommittedOffset, EngineError, Records, TopicId},
-};
+use zms_sdk::producer::FailureKind;
+use zms_sdk_client::engine::{CommittedOffset, EngineError, Records, TopicId};
 
 use super::{
     failure,

@@ -15,8 +15,8 @@ use tower::{BoxError, Service, ServiceBuilder};
 use zms_integration_tests::wait::{TIMEOUT, eventually};
 use zms_sdk::{
     Delivery,
-    consumer::{Fault, Ordering, PermanentError},
-    status::Health,
+    consumer::{Ordering, PermanentError},
+    status::{Fault, Health},
 };
 
 use super::with_dead_letters;

@@ -5,8 +5,12 @@ use std::time::Duration;
 use zms_integration_tests::{deployment::Deployment, recorder::Recorder, wait::eventually_async};
 use zms_sdk::{
     ClusterName, Message,
-    admin::{ConsumeFrom, Format, GroupMeta},
-    migration::{CoordinatorConfig, MigrationOptions, Migrator, Phase, SafetyOverrides},
+    admin::{Format, GroupMeta},
+    migration::{MigrationOptions, Phase, SafetyOverrides},
+};
+use zms_sdk_operator::{
+    admin::ConsumeFrom,
+    migration::{CoordinatorConfig, Migrator},
 };
 
 const KEYS: usize = 300;

@@ -27,10 +27,11 @@ use zms_integration_tests::{
     wait::{eventually, eventually_drained, within},
 };
 use zms_sdk::{
-    ClusterName, Message, Producer, Receipt, TopicName, Zms,
-    migration::{MigrationHandle, MigrationOptions, Migrator, Mode},
-    producer::{ProducerOptions, Sending},
+    ClusterName, Message, Producer, Receipt, Sending, TopicName, Zms,
+    migration::{MigrationHandle, MigrationOptions, Mode},
+    producer::ProducerOptions,
 };
+use zms_sdk_operator::migration::Migrator;
 
 /// A service with two topics on a cluster of its own.
 struct Service {

@@ -10,7 +10,7 @@ use zms_integration_tests::kafka::client;
 use zms_integration_tests::services::{KafkaCluster, Shared};
 use zms_integration_tests::wait::{TIMEOUT, await_some, await_that};
 use zms_sdk::GroupName;
-use zms_sdk::spi::MigrationClient;
+use zms_sdk_client::engine::migration::MigrationClient;
 
 use super::support::{cluster, ends, open, send, topic};
 

@@ -13,8 +13,8 @@ use zms_integration_tests::kafka::client_with;
 use zms_integration_tests::services::KafkaCluster;
 use zms_integration_tests::wait::TIMEOUT;
 use zms_sdk::kafka::KafkaEngine;
-use zms_sdk::spi::{MigrationClient, MigrationEngine as _};
 use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::engine::migration::{MigrationClient, MigrationEngine as _};
 
 pub(crate) fn cluster() -> ClusterName {
     ClusterName::new("a").unwrap()

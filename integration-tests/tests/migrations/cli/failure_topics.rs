@@ -10,7 +10,8 @@ use zms_integration_tests::{
     services::Shared,
     wait::{await_that, block_on},
 };
-use zms_sdk::migration::{MigrationOptions, Migrator};
+use zms_sdk::migration::MigrationOptions;
+use zms_sdk_operator::migration::Migrator;
 
 /// A producer that never acknowledges a migration, which therefore stays in `prepare`.
 const SILENT: &str = r#"{"proto":5,"role":"producer"}"#;

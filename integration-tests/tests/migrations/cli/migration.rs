@@ -9,7 +9,7 @@ use zms_integration_tests::{
     services::Shared,
     wait::await_that,
 };
-use zms_sdk::spi::Registry;
+use zms_sdk_client::registry::port::Registry;
 
 /// Steps that start and observe a migration.
 trait MigrationSteps {

@@ -19,8 +19,9 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Delivery, Subscriber, Subscription, Zms,
-    migration::{CoordinatorConfig, DrainOptions, MigrationOptions, Migrator, TopicState},
+    migration::{MigrationOptions, TopicState},
 };
+use zms_sdk_operator::migration::{CoordinatorConfig, DrainOptions, Migrator};
 
 /// A producer that never acknowledges a migration, which therefore stays in `prepare`.
 const SILENT_PRODUCER: &str = "/zms/topic/$T-pay/10.0.0.1||silent||1||now||1";

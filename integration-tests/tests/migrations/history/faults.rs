@@ -14,9 +14,10 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     ClusterName, TopicName,
-    migration::{CoordinatorConfig, MigrationOptions, Migrator},
+    migration::MigrationOptions,
     registry::{ZooKeeper, ZooKeeperOptions},
 };
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 use super::{
     COMPACT, FAST, HistorySteps as _, Record, assert_fails_with, deployment, live::Service, producer,

@@ -183,10 +183,8 @@ fn groups_without_members_and_groups_bound_late_start_behind_the_copy() {
     drop(fixture.start_slow_copy(""));
     // As the ZMS console does: `zmsctl group add` refuses during a migration.
     block_on(async {
-        use zms_sdk::{
-            registry::{ZooKeeper, ZooKeeperOptions},
-            spi::Registry,
-        };
+        use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
+        use zms_sdk_client::registry::port::Registry;
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(&operator.registry)).await.unwrap();
         let [first, late] =
             groups.each_ref().map(|group| format!("{}/{group}", zms_core::metadata::path::GROUPS));

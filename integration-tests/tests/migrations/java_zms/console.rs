@@ -13,7 +13,8 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared},
     wait::await_that,
 };
-use zms_sdk::{Delivery, Message, Outcome, Subscription, Zms, registry::ZooKeeperOptions, spi::Registry};
+use zms_sdk::{Delivery, Message, Outcome, Subscription, Zms, registry::ZooKeeperOptions};
+use zms_sdk_client::registry::port::Registry;
 
 /// A producer and a consumer of the fixture's topic.
 struct Service {

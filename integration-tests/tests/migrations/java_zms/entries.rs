@@ -7,7 +7,7 @@ use zms_integration_tests::{
     services::Shared,
     wait::await_that,
 };
-use zms_sdk::spi::{Registry, Right};
+use zms_sdk_client::registry::port::{Registry, Right};
 
 const AS_OPS: &str = "export ZMS_ZK_AUTH=ops:secret;";
 

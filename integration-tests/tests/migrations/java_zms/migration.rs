@@ -11,7 +11,8 @@ use zms_integration_tests::{
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::{await_some, await_that},
 };
-use zms_sdk::{kafka::KafkaEngine, spi::MigrationEngine};
+use zms_sdk::kafka::KafkaEngine;
+use zms_sdk_client::engine::migration::MigrationEngine;
 
 /// Creates a topic and a group of the same name that Java clients can use.
 pub(super) fn deployment(source: &KafkaCluster, options: &str) -> Deployment {

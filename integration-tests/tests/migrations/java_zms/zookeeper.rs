@@ -10,10 +10,8 @@ use zms_integration_tests::{
     services::{Shared, ZooKeeperServer, ZooKeeperVersion},
     wait::await_that,
 };
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::{Registry, SessionState},
-};
+use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
+use zms_sdk_client::registry::port::{Registry, SessionState};
 
 /// Adds the clusters in ZMS's format and creates the topic, without an entry.
 fn deployment_on(server: &ZooKeeperServer) -> Deployment {

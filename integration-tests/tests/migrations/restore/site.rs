@@ -12,11 +12,8 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared, ZooKeeperServer},
     wait::{await_that, block_on, retry},
 };
-use zms_sdk::{
-    Message, RetryPolicy, Subscription, Zms,
-    consumer::Exhausted,
-    migration::{CoordinatorConfig, MigrationOptions, Migrator},
-};
+use zms_sdk::{Message, RetryPolicy, Subscription, Zms, consumer::Exhausted, migration::MigrationOptions};
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 /// Covers the minute for which a topic rests after a migration.
 const PROTECTION_TIMEOUT: Duration = Duration::from_secs(180);

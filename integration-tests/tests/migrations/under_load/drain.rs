@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use zms_integration_tests::deployment::{Deployment, SendStats};
 use zms_integration_tests::migration::drain;
-use zms_sdk::migration::CoordinatorConfig;
+use zms_sdk_operator::migration::CoordinatorConfig;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_migrates_all_topics_without_affecting_clients() {

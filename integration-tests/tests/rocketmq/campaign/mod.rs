@@ -23,8 +23,9 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Delivery, Zms,
-    migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Risk},
+    migration::{MigrationOptions, MigrationOutcome, Risk},
 };
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 use self::{
     faults::{Fault, Servers},

@@ -18,9 +18,9 @@ use zms_integration_tests::{
 use zms_sdk::{
     Message, Subscriber,
     kafka::KafkaEngine,
-    spi::{ClusterAdmin, Engine, Outcome, ProducerClient, ProducerSpec},
     testing::{FAST_GROUP_PROPERTIES, MockCluster},
 };
+use zms_sdk_client::engine::{ClusterAdmin, Engine, Outcome, ProducerClient, ProducerSpec};
 
 pub(crate) const TOPIC: &str = "orders";
 

@@ -16,8 +16,11 @@ use zms_sdk::{
     ClusterName, GroupName, TopicName, Zms,
     admin::Safety,
     kafka::KafkaEngine,
-    spi::{ClusterAdmin, Engine, Op, Registry},
     testing::{MemoryRegistry, Sandbox},
+};
+use zms_sdk_client::{
+    engine::{ClusterAdmin, Engine},
+    registry::port::{Op, Registry},
 };
 
 pub(crate) const PARTITIONS: i32 = 4;

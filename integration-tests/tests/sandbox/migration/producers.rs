@@ -18,9 +18,9 @@ use zms_integration_tests::{
 use zms_sdk::{
     Delivery, Message, Receipt, SendError, TopicName, Zms,
     admin::Safety,
-    spi::Registry,
     testing::{Api, BrokerError, MemoryRegistry},
 };
+use zms_sdk_client::registry::port::Registry;
 
 use super::fixture::{Fixture, Migration, RECORD, TOPIC};
 

@@ -7,10 +7,11 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Outcome, Subscription, Zms,
-    admin::{GrayRelease, Safety},
-    migration::{DrainOptions, MigrationOptions, MigrationOutcome, Phase, SafetyOverrides, TopicState},
+    admin::Safety,
+    migration::{MigrationOptions, MigrationOutcome, Phase, SafetyOverrides, TopicState},
     testing::Sandbox,
 };
+use zms_sdk_operator::{admin::GrayRelease, migration::DrainOptions};
 
 use super::{deployment, has_confirmed_retries, subscribe};
 

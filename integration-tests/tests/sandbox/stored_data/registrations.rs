@@ -2,7 +2,8 @@
 
 use serde_json::Value;
 use zms_integration_tests::sandbox::sandbox;
-use zms_sdk::{spi::Registry, testing::Sandbox};
+use zms_sdk::testing::Sandbox;
+use zms_sdk_client::registry::port::Registry;
 
 /// Creates the recorded registrations of a group's members that have `field`.
 async fn register(sandbox: &Sandbox, release: &str, group: &str, field: &str) {

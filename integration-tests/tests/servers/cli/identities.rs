@@ -8,10 +8,8 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared, ZooKeeperServer, ZooKeeperVersion},
     wait::{await_that, block_on},
 };
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::{Registry, RegistryError},
-};
+use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
+use zms_sdk_client::registry::port::{Registry, RegistryError};
 use zookeeper_client::{Acls, CreateMode, Error};
 
 use crate::registry::support::plain_client;

@@ -14,8 +14,8 @@ use zms_integration_tests::{
 use zms_sdk::{
     GroupName,
     migration::{MigrationOptions, Risk},
-    spi::CommittedOffset,
 };
+use zms_sdk_client::engine::CommittedOffset;
 
 const RETIRE_B: &str = "topic retire $T --cluster b --accept-auto-creation";
 

@@ -6,7 +6,7 @@ use zms_integration_tests::{
     services::{KafkaCluster, Shared},
     wait::TIMEOUT,
 };
-use zms_sdk::migration::classified_settings;
+use zms_sdk_operator::migration::classified_settings;
 
 #[test]
 fn every_config_of_the_default_broker_is_classified() {

@@ -14,9 +14,9 @@ use zms_sdk::{
     Delivery, Message, Outcome,
     admin::{GroupMeta, Safety},
     kafka::KafkaEngine,
-    spi::Engine,
     status::{Cause, Health},
 };
+use zms_sdk_client::engine::Engine;
 
 fn only(name: &str, value: &str) -> impl FnMut(&mut GroupMeta) {
     move |group| group.consumer = [(name.to_owned(), value.to_owned())].into()

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
+use zms_core::migration::{AclFence, BrokerAction, BrokerQuery, ConfigFence, FenceQuery, WriteFence};
 use zms_integration_tests::services::KafkaCluster;
-use zms_sdk::spi::{
-    AclFence, BrokerAction, BrokerQuery, ConfigFence, Engine, FailureKind, FenceQuery, NewTopic, WriteFence,
-};
+use zms_sdk::producer::FailureKind;
+use zms_sdk_client::engine::{Engine, NewTopic};
 
 use super::clients::{Clients, FENCED, PARTITIONS, Properties, READ, WRITTEN, topic};
 

@@ -6,14 +6,13 @@ use std::{
 };
 
 use anyhow::{Context, Result, bail, ensure};
+use zms_core::metadata::{ChangeId, ClusterSpec, SecretsMark};
 use zms_integration_tests::{engine::produce, proxy::RewritingProxy};
-use zms_sdk::{
-    kafka::KafkaEngine,
-    spi::{
-        AssignmentListener, ChangeId, ClusterSpec, CommittedOffset, ConsumerClient, ConsumerControl,
-        ConsumerSpec, Engine, FailureKind, GroupName, Membership, Message, MigrationClient, MigrationEngine,
-        Outcome, ProducerClient, ProducerSpec, SecretsMark, Start, TopicName,
-    },
+use zms_sdk::{GroupName, Message, TopicName, kafka::KafkaEngine, producer::FailureKind};
+use zms_sdk_client::engine::{
+    AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, Membership,
+    Outcome, ProducerClient, ProducerSpec, Start,
+    migration::{MigrationClient, MigrationEngine},
 };
 
 pub(super) type Properties = &'static [(&'static str, &'static str)];

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use zms_integration_tests::{cli::cluster_a, services::Shared, wait::TIMEOUT};
-use zms_sdk::{TopicName, spi::NewTopic};
+use zms_sdk::TopicName;
+use zms_sdk_client::engine::NewTopic;
 
 #[test]
 #[ignore = "slow: ./dev test long"]

@@ -9,9 +9,9 @@ use futures_util::{FutureExt, future::join_all};
 use zms_integration_tests::services::{ZooKeeperServer, ZooKeeperVersion};
 use zms_sdk::{
     registry::{ZooKeeper, ZooKeeperOptions},
-    spi::{Op, RegistryError, SessionState, SharedRegistry},
     testing::MemoryRegistry,
 };
+use zms_sdk_client::registry::port::{Op, RegistryError, SessionState, SharedRegistry};
 
 use super::support::Recorder;
 

@@ -7,8 +7,8 @@ use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::{Shared, ZooKeeperServer};
 use zms_integration_tests::wait::eventually;
-use zms_sdk::spi::SessionState;
 use zms_sdk::{Zms, ZmsBuilder};
+use zms_sdk_client::registry::port::SessionState;
 
 /// Longer than any session, so that all of them expire.
 const OUTAGE: Duration = Duration::from_secs(60);

@@ -8,9 +8,9 @@ use zms_integration_tests::guarantees::Check;
 use zms_integration_tests::proxy::Proxy;
 use zms_integration_tests::services::Shared;
 use zms_integration_tests::wait::eventually_some;
-use zms_sdk::admin::LiveClient;
 use zms_sdk::registry::ZooKeeperOptions;
-use zms_sdk::spi::SessionState;
+use zms_sdk_client::registry::port::SessionState;
+use zms_sdk_operator::admin::LiveClient;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_is_listed_while_it_runs_and_again_after_session_expiry() {

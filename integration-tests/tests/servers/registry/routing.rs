@@ -15,8 +15,10 @@ use zms_integration_tests::{
 use zms_sdk::{
     ResolveError,
     registry::{ZooKeeper, ZooKeeperOptions},
+};
+use zms_sdk_client::{
+    registry::port::{Registry, RegistryError, SharedRegistry},
     routing::probe::{Probe, ProbedTopic},
-    spi::{Registry, RegistryError, SharedRegistry},
 };
 
 /// Long enough for a busy machine, and short enough for tests that let a session expire.

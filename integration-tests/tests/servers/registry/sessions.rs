@@ -7,10 +7,8 @@ use zms_integration_tests::{
     services::ZooKeeperServer,
     wait::{eventually, eventually_async},
 };
-use zms_sdk::{
-    registry::{ZooKeeper, ZooKeeperOptions},
-    spi::Registry,
-};
+use zms_sdk::registry::{ZooKeeper, ZooKeeperOptions};
+use zms_sdk_client::registry::port::Registry;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow: ./dev test long"]

@@ -11,7 +11,7 @@ use std::{
 use spawns_core::{Spawn, Task};
 use tokio::{sync::watch, time::timeout};
 use zms_integration_tests::wait::TIMEOUT;
-use zms_sdk::spi::{ChangeListener, Registry, Session, SharedRegistry};
+use zms_sdk_client::registry::port::{ChangeListener, Registry, Session, SharedRegistry};
 use zookeeper_client::{Acls, Client, CreateMode};
 
 /// Records the paths that changed, in order.

@@ -11,9 +11,9 @@ use zms_integration_tests::{
     services::{ZooKeeperEnsemble, ZooKeeperServer, ZooKeeperVersion},
     wait::{TIMEOUT, eventually, eventually_async, eventually_some, within},
 };
-use zms_sdk::{
-    registry::{NodeAcl, ZooKeeper, ZooKeeperOptions},
-    spi::{ChangeListener, Op, Registry, RegistryError, Session, SessionState, SharedRegistry},
+use zms_sdk::registry::{NodeAcl, ZooKeeper, ZooKeeperOptions};
+use zms_sdk_client::registry::port::{
+    ChangeListener, Op, Registry, RegistryError, Session, SessionState, SharedRegistry,
 };
 
 use super::support::{Recorder, create_protected, session};

@@ -13,16 +13,16 @@ use zms_core::{
     migration::Record,
     text::escaped,
 };
+use zms_sdk_client::{
+    config::address,
+    registry::port::{Op, RegistryError},
+};
 
 use super::{
     Admin, Entry, Safety,
     error::AdminError,
     store::{ATTEMPTS, EntryKind, RoutedEntry, contended},
     validate::{ensure_unused, refused_settings},
-};
-use crate::{
-    config::address,
-    registry::port::{Op, RegistryError},
 };
 
 const CONCURRENT_READS: usize = 64;

@@ -4,8 +4,7 @@ use zms_core::{
     metadata::{MetaError, property::Dropped},
     zmsctl,
 };
-
-use crate::registry::port::RegistryError;
+use zms_sdk_client::registry::port::RegistryError;
 
 /// An error from an [`Admin`](super::Admin) operation.
 #[derive(Debug, Clone, thiserror::Error)]

@@ -5,6 +5,7 @@ use zms_core::metadata::{
     ClusterMeta, Format, GroupMeta, MetaError, TopicMeta,
     name::{ClusterName, GroupName, TopicName},
 };
+use zms_sdk_client::registry::port::RegistryError;
 
 use super::{
     Admin, Entry, Safety,
@@ -14,7 +15,6 @@ use super::{
     store::{ATTEMPTS, CONCURRENT_READS, EntryKind},
     validate::ensure_unused,
 };
-use crate::registry::port::RegistryError;
 
 impl Admin {
     /// Returns the format for a new topic or group on `cluster`, or for a new cluster if `cluster` is `None`.

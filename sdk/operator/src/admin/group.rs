@@ -6,6 +6,7 @@ use zms_core::metadata::{
     name::{GroupName, TopicName},
     property::{self, Dropped, Scope},
 };
+use zms_sdk_client::registry::port::Op;
 
 use super::{
     Admin, Entry, Safety,
@@ -16,7 +17,6 @@ use super::{
     store::{ATTEMPTS, EntryKind, Properties, RoutedEntry, contended},
     validate::{check_gate, ensure_unused, refused_settings},
 };
-use crate::registry::port::Op;
 
 impl Admin {
     /// Adds a group that is bound to `topic`, on the topic's cluster. `fill` sets its other fields, and is called again

@@ -11,9 +11,9 @@ use zms_core::{
     },
     migration::failover::ClientReport,
 };
+use zms_sdk_client::consumer::DEAD_LETTER_PREFIX;
 
 use super::{Admin, error::AdminError};
-use crate::consumer::DEAD_LETTER_PREFIX;
 
 /// The topics that hold the messages which a group has failed to handle.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

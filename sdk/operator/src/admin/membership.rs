@@ -1,8 +1,7 @@
 //! Matches a group's registrations with the members that the brokers report.
 
 use zms_core::{consumer::assignor::MIGRATION_CLIENT_ID, migration::registration::RegistrationName};
-
-use crate::engine::GroupMember;
+use zms_sdk_client::engine::GroupMember;
 
 /// Describes the registered consumers that are not members of their group; `None` if the group has enough members.
 ///

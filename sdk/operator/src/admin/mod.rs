@@ -65,8 +65,9 @@ pub use zms_core::metadata::{
 #[doc(hidden)]
 pub use zms_core::metadata::{ConsumeFrom, JavaFault};
 
+use zms_sdk_client::registry::port::SharedRegistry;
+
 use self::store::Store;
-use crate::registry::port::SharedRegistry;
 
 /// A handle for editing the registry. Clones share the connection.
 ///

@@ -18,12 +18,12 @@ use zms_core::{
         restore::{KeptRoute, Repair},
     },
 };
+use zms_sdk_client::registry::port::{Op, RegistryError};
 
 use super::{
     Admin, AdminError, LiveClient,
     store::{ATTEMPTS, EntryKind, contended, replacement},
 };
-use crate::registry::port::{Op, RegistryError};
 
 /// The changes to a topic's nodes, and to the entries of its groups.
 #[derive(Debug, Clone)]

@@ -2,15 +2,15 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::metadata::{ClusterMeta, GroupMeta, TopicMeta, name::TopicName, settings::EntrySettings};
+use zms_sdk_client::{
+    registry::port::{Op, RegistryError},
+    settings::{self, Backup, ReadError},
+};
 
 use super::{
     Admin,
     error::AdminError,
     store::{ATTEMPTS, CONCURRENT_READS, EntryKind, migration_running},
-};
-use crate::{
-    registry::port::{Op, RegistryError},
-    settings::{self, Backup, ReadError},
 };
 
 /// An entry whose settings ZMS's console has erased, or could erase permanently.

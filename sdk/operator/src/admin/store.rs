@@ -16,12 +16,12 @@ use zms_core::{
     },
     migration::{MigrationRecord, Phase},
 };
-
-use super::{Entry, client::LiveClient, error::AdminError};
-use crate::{
+use zms_sdk_client::{
     registry::port::{Op, RegistryError, SharedRegistry},
     settings::{self, BackupWrites, ReadError, RestoredEntry},
 };
+
+use super::{Entry, client::LiveClient, error::AdminError};
 
 /// The number of attempts for an edit that meets concurrent writes.
 pub(super) const ATTEMPTS: usize = 8;

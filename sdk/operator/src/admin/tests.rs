@@ -1,12 +1,12 @@
 use std::{collections::BTreeMap, fmt::Debug};
 
 use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
-
-use super::*;
-use crate::registry::{
+use zms_sdk_client::registry::{
     MemoryRegistry,
     port::{Registry, RegistryError},
 };
+
+use super::*;
 
 struct Fixture {
     registry: MemoryRegistry,

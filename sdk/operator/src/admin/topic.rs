@@ -8,6 +8,10 @@ use zms_core::{
     },
     migration::MigrationRecord,
 };
+use zms_sdk_client::{
+    producer::{ProducerConfigError, check_overrides},
+    registry::port::Op,
+};
 
 use super::{
     Admin, Entry, Safety,
@@ -17,10 +21,6 @@ use super::{
     link_rules::linking_groups,
     store::{ATTEMPTS, EntryKind, Properties, contended},
     validate::{check_gate, ensure_unused},
-};
-use crate::{
-    producer::{ProducerConfigError, check_overrides},
-    registry::port::Op,
 };
 
 impl Admin {

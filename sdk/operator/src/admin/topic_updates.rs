@@ -8,6 +8,7 @@ use zms_core::metadata::{
     ClusterMeta, GroupMeta, TopicMeta,
     name::{ClusterName, TopicName},
 };
+use zms_sdk_client::registry::port::{Op, RegistryError};
 
 use super::{
     Admin, Entry, Safety,
@@ -19,7 +20,6 @@ use super::{
     },
     topic::{check, check_producer_settings},
 };
-use crate::registry::port::{Op, RegistryError};
 
 /// The number of topics per transaction. `ZooKeeper` accepts requests of up to 1 MiB.
 const BATCH_SIZE: usize = 100;

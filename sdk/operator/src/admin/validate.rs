@@ -4,12 +4,12 @@ use zms_core::metadata::{
     GrayRelease, GroupMeta,
     property::{self, Dropped},
 };
+use zms_sdk_client::{config::address, consumer::check_overrides_on};
 
 use super::{
     error::AdminError,
     store::{EntryKind, Properties},
 };
-use crate::{config::address, consumer::check_overrides_on};
 
 /// Fails with [`AdminError::InUse`] if there are any `users`, and names the first ten.
 pub(super) fn ensure_unused<K: EntryKind>(

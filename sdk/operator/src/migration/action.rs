@@ -13,6 +13,7 @@ use zms_core::{
         Versioned, Write, WriteOp,
     },
 };
+use zms_sdk_client::registry::{port::RegistryError, write::commit};
 
 use super::{
     MigrationError, MigrationHandle, MigrationOptions, MigrationOutcome, MigrationProgress, MigrationReport,
@@ -22,10 +23,7 @@ use super::{
     handle::Updates,
     preflight::{DrainCache, PreflightGate},
 };
-use crate::{
-    admin::Admin,
-    registry::{port::RegistryError, write::commit},
-};
+use crate::admin::Admin;
 
 /// The action on one topic.
 #[derive(Debug, Clone)]

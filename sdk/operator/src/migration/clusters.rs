@@ -24,8 +24,7 @@ use zms_core::{
     migration::{BrokerAction, BrokerQuery, BrokerResponse},
     routing::resolve::resolve_cluster,
 };
-
-use crate::{
+use zms_sdk_client::{
     engine::{
         Capabilities, ClusterAdmin, EngineError, Engines, FailureKind, OpenError,
         inspect::{BrokerGroup, Inspector},

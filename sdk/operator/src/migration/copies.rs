@@ -11,9 +11,7 @@ use zms_core::{
         Phase, Record, Write, WriteOp, WriteState,
     },
 };
-
-use super::{error::MigrationError, groups::Binding, migrator::Migrator, preflight::TARGET_OWNER};
-use crate::{
+use zms_sdk_client::{
     consumer::DEAD_LETTER_PREFIX,
     engine::FailureKind,
     registry::{
@@ -21,6 +19,8 @@ use crate::{
         write::{commit, is_current},
     },
 };
+
+use super::{error::MigrationError, groups::Binding, migrator::Migrator, preflight::TARGET_OWNER};
 
 /// The result of [`Migrator::reopen`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]

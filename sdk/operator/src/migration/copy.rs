@@ -15,9 +15,9 @@ use zms_core::{
     },
     text::escaped,
 };
+use zms_sdk_client::{engine::migration::HistoryCopier, util::thread::spawn_detached};
 
 use super::shared::Shared;
-use crate::{engine::migration::HistoryCopier, util::thread::spawn_detached};
 
 /// The number of topics in their bulk copy at a time. Each has its own clients and buffers.
 const CONCURRENT_COPIES: usize = 4;

@@ -23,6 +23,10 @@ use zms_core::{
     },
     text::escaped,
 };
+use zms_sdk_client::registry::{
+    port::{ChangeListener, RegistryError},
+    write::{commit, is_current, written},
+};
 
 use super::{
     copy,
@@ -47,10 +51,6 @@ use super::{
     target,
     verify::ConsumerObserver,
     wake::ChangeSignal,
-};
-use crate::registry::{
-    port::{ChangeListener, RegistryError},
-    write::{commit, is_current, written},
 };
 
 /// The poll interval while producers wait for the coordinator. Brokers do not push changes.

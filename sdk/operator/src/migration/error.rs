@@ -5,9 +5,9 @@ use zms_core::{
     migration::{Blocker, Check},
     zmsctl,
 };
+use zms_sdk_client::registry::port::RegistryError;
 
 use super::report::MigrationReport;
-use crate::registry::port::RegistryError;
 
 /// An error from running or inspecting a migration.
 #[derive(Debug, Clone, thiserror::Error)]

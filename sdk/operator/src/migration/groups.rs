@@ -11,9 +11,9 @@ use zms_core::metadata::{
     name::{GroupName, TopicName},
     path,
 };
+use zms_sdk_client::registry::port::{BoxFuture, Node, RegistryError, SharedRegistry};
 
 use super::node_cache::{Cached, NodeCache};
-use crate::registry::port::{BoxFuture, Node, RegistryError, SharedRegistry};
 
 /// The cached topics of every group in the registry.
 pub(super) type Groups = NodeCache<Binding>;

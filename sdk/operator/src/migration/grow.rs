@@ -12,6 +12,7 @@ use zms_core::{
         Warning,
     },
 };
+use zms_sdk_client::engine::{EngineError, FailureKind};
 
 use super::{
     clusters::Clusters,
@@ -25,7 +26,6 @@ use super::{
     queries::is_refusal,
     report::MigrationReport,
 };
-use crate::engine::{EngineError, FailureKind};
 
 /// Options for [`Migrator::grow`].
 #[derive(Debug, Clone)]

@@ -18,6 +18,10 @@ use zms_core::{
     },
     migration::{Check, HistoryCopy, PastOutcome},
 };
+use zms_sdk_client::engine::{
+    FailureKind,
+    inspect::{BrokerGroup, Committer},
+};
 
 use super::{
     clusters::Clusters,
@@ -25,10 +29,6 @@ use super::{
     hand_over::PlainLink,
     migrator::Migrator,
     text::{ReadError, first_few, unreadable},
-};
-use crate::engine::{
-    FailureKind,
-    inspect::{BrokerGroup, Committer},
 };
 
 const CONCURRENT_REQUESTS: usize = 16;

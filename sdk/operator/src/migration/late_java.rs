@@ -8,12 +8,12 @@ use zms_core::{
     migration::{Client, ObservedState, PastOutcome},
     text::escaped,
 };
-
-use super::{reader::Reader, shared::Shared};
-use crate::registry::{
+use zms_sdk_client::registry::{
     port::{RegistryError, SharedRegistry},
     write::commit,
 };
+
+use super::{reader::Reader, shared::Shared};
 
 /// A client's restart takes up to another second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -14,6 +14,10 @@ use zms_core::{
         Versioned,
     },
 };
+use zms_sdk_client::{
+    engine::{Engines, migration::MigrationEngine},
+    registry::port::SharedRegistry,
+};
 
 use super::{
     action::Action,
@@ -32,10 +36,6 @@ use super::{
     scheduler::ClusterDrain,
     shared::Shared,
     verify,
-};
-use crate::{
-    engine::{Engines, migration::MigrationEngine},
-    registry::port::SharedRegistry,
 };
 
 /// Starts, resumes and inspects topic migrations. See the [module documentation](super) for an example.

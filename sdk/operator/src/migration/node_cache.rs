@@ -11,8 +11,7 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use parking_lot::Mutex;
-
-use crate::registry::port::{BoxFuture, ChangeListener, Node, RegistryError, SharedRegistry};
+use zms_sdk_client::registry::port::{BoxFuture, ChangeListener, Node, RegistryError, SharedRegistry};
 
 const CONCURRENT_REQUESTS: usize = 64;
 

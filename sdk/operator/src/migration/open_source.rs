@@ -7,12 +7,12 @@ use zms_core::{
     metadata::name::TopicName,
     migration::{Blocker, ObservedState, Step},
 };
+use zms_sdk_client::{registry::port::RegistryError, util::clock::unix_ms};
 
 use super::{
     presence::{Presence, Presences, QuietSource, Subject},
     shared::Shared,
 };
-use crate::{registry::port::RegistryError, util::clock::unix_ms};
 
 /// The time of the last write is derived from two clocks, so a smaller change is not a new write.
 const CLOCK_JITTER_MS: u64 = 500;

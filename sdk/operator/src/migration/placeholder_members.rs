@@ -16,9 +16,9 @@ use zms_core::{
     migration::{BrokerAction, ObservedState, Phase},
     text::escaped,
 };
+use zms_sdk_client::engine::placeholder_member::StandbyMember;
 
 use super::clusters::Clusters;
-use crate::engine::placeholder_member::StandbyMember;
 
 /// How long the members stay outside `drain`. While they do, no other coordinator can commit start offsets.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -18,8 +18,7 @@ use zms_core::{
     metadata::name::{ClusterName, TopicName},
     text::escaped,
 };
-
-use crate::registry::port::{RegistryError, SharedRegistry};
+use zms_sdk_client::registry::port::{RegistryError, SharedRegistry};
 
 /// The nodes are not below the migration records, because an export would save them as persistent nodes.
 const PARENT: &str = "/zms/coordinator";

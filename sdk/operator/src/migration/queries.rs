@@ -8,9 +8,9 @@ use zms_core::{
     },
     text::escaped,
 };
+use zms_sdk_client::engine::{EngineError, FailureKind};
 
 use super::clusters::Clusters;
-use crate::engine::{EngineError, FailureKind};
 
 /// Adds the brokers' responses to `state`, and resolves the start timestamps that the same decision depends on.
 pub(super) async fn look_up(

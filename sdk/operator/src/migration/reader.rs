@@ -21,16 +21,16 @@ use zms_core::{
         registration::{RegistrationData, parse_acked_ranges},
     },
 };
+use zms_sdk_client::{
+    registry::port::{Node, RegistryError, SharedRegistry},
+    settings::{self, ReadError},
+};
 
 use super::{
     groups::{Binding, Groups},
     wake::ChangeSignal,
 };
-use crate::{
-    admin::LiveClient,
-    registry::port::{Node, RegistryError, SharedRegistry},
-    settings::{self, ReadError},
-};
+use crate::admin::LiveClient;
 
 /// Paused producers wait one round trip for each such number of registrations. A `ZooKeeper` server throttles
 /// all its clients from 1,000 outstanding requests.

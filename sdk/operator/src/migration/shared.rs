@@ -7,6 +7,11 @@ use zms_core::{
     metadata::name::{GroupName, TopicName},
     migration::{CoordinatorConfig, Mode, Now},
 };
+use zms_sdk_client::{
+    engine::Engines,
+    registry::port::{RegistryError, SharedRegistry},
+    util::clock::unix_ms,
+};
 
 use super::{
     clusters::{Clusters, QUERY_TIMEOUT},
@@ -14,11 +19,6 @@ use super::{
     groups::{Binding, Groups},
     inventory::ScanCache,
     presence::Presence,
-};
-use crate::{
-    engine::Engines,
-    registry::port::{RegistryError, SharedRegistry},
-    util::clock::unix_ms,
 };
 
 /// The maximum number of topics whose producers one process pauses at a time. Held records use buffer memory

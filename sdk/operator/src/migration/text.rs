@@ -7,8 +7,7 @@ use zms_core::{
     migration::{Cause, Check},
     zmsctl,
 };
-
-use crate::engine::{EngineError, FailureKind};
+use zms_sdk_client::engine::{EngineError, FailureKind};
 
 /// The reason why a fact is missing.
 pub(super) trait ReadError: Display {

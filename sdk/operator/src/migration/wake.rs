@@ -4,8 +4,7 @@ use std::{collections::HashSet, time::Duration};
 
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-
-use crate::registry::port::ChangeListener;
+use zms_sdk_client::registry::port::ChangeListener;
 
 /// A listener for changes of the watched znodes.
 #[derive(Debug, Default)]

@@ -13,12 +13,12 @@ use zms_core::{
         TopicAccess, WriteFence,
     },
 };
+use zms_sdk_client::engine::{EngineError, FailureKind, migration::MigrationClient};
 
 use super::{
     clusters::Clusters,
     late_java::{cutover_change, last_change},
 };
-use crate::engine::{EngineError, FailureKind, migration::MigrationClient};
 
 /// The record's state of the fence on one cluster.
 #[derive(Default)]

@@ -5,10 +5,8 @@ use std::fmt::Write as _;
 use clap::Args;
 use glob::Pattern;
 use serde_json::{Value, json};
-use zms_sdk::{
-    ClusterName,
-    admin::{Admin, EntryName},
-};
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::admin::{Admin, EntryName};
 
 use crate::{
     args::NewEntryArgs,

@@ -9,9 +9,9 @@ use std::time::Duration;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
 use zms_core::{metadata::PoolSettings, zmsctl};
-use zms_sdk::{
-    ClusterName,
-    admin::{Admin, AdminError, BrokerKind, ClusterMeta, EntryName, Format, shown_properties},
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::admin::{
+    Admin, AdminError, BrokerKind, ClusterMeta, EntryName, Format, shown_properties,
 };
 
 use self::{drain::DrainArgs, import::ImportArgs};

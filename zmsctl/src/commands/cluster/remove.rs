@@ -1,10 +1,8 @@
 //! `zmsctl cluster remove`.
 
 use serde_json::json;
-use zms_sdk::{
-    ClusterName,
-    admin::{Admin, AdminError, Safety},
-};
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::admin::{Admin, AdminError, Safety};
 
 use crate::{
     context::Context,

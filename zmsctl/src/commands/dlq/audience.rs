@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::json;
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk_client::{GroupName, TopicName};
 
 use crate::{
     context::{Context, Output},

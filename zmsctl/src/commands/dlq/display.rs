@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde_json::{Map, Value, json};
-use zms_sdk::{Message, TopicName};
+use zms_sdk_client::{Message, TopicName};
 
 use crate::{
     ops::backlog::failures::letter::{Letter, Origin},

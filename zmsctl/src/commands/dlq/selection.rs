@@ -3,7 +3,7 @@
 use std::{mem, ops::ControlFlow, time::Duration};
 
 use clap::Args;
-use zms_sdk::{TopicName, consumer::ConsumeFrom};
+use zms_sdk_client::{TopicName, consumer::ConsumeFrom};
 
 use super::display::HEADING;
 use crate::{

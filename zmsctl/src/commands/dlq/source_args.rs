@@ -1,7 +1,7 @@
 //! The options that name a group's dead-letter topic.
 
 use clap::Args;
-use zms_sdk::{ClusterName, GroupName, TopicName};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
 
 use crate::{
     context::Context,

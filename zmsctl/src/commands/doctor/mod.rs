@@ -4,7 +4,7 @@ mod repair;
 
 use clap::Args;
 use serde_json::json;
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 use crate::{
     args::removal::Confirmation,

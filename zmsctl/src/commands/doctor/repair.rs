@@ -1,7 +1,7 @@
 //! `zmsctl doctor --repair`.
 
 use serde_json::json;
-use zms_sdk::TopicName;
+use zms_sdk_client::TopicName;
 
 use crate::{
     args::removal::Confirmation,

@@ -1,9 +1,7 @@
 //! Warns about the settings of a group that ZMS's Java consumers do not follow.
 
-use zms_sdk::{
-    GroupName,
-    admin::{Admin, AdminError, Format, GroupMeta, LiveClient},
-};
+use zms_sdk_client::GroupName;
+use zms_sdk_operator::admin::{Admin, AdminError, Format, GroupMeta, LiveClient};
 
 use crate::{
     ops::registry::java::{Difference, affects_group, group_settings, is_on_kafka, of_group},

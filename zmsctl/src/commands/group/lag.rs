@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use zms_core::{migration::Phase, zmsctl};
-use zms_sdk::{ClusterName, GroupName};
+use zms_sdk_client::{ClusterName, GroupName};
 
 use crate::{
     context::{Context, Output},

@@ -8,10 +8,8 @@ use futures_util::{
     stream::{self, StreamExt},
 };
 use serde_json::{Value, json};
-use zms_sdk::{
-    ClusterName, GroupName,
-    admin::{Admin, Entry, GroupMeta},
-};
+use zms_sdk_client::{ClusterName, GroupName};
+use zms_sdk_operator::admin::{Admin, Entry, GroupMeta};
 
 use super::lag::age;
 use crate::{

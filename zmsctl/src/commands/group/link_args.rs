@@ -2,10 +2,8 @@
 
 use clap::Args;
 use zms_core::zmsctl;
-use zms_sdk::{
-    GroupName, NameError,
-    admin::{Admin, GroupMeta},
-};
+use zms_sdk_client::{GroupName, NameError};
+use zms_sdk_operator::admin::{Admin, GroupMeta};
 
 use crate::{
     context::Context,

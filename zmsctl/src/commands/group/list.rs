@@ -2,7 +2,7 @@
 
 use clap::Args;
 use futures_util::{StreamExt, stream};
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk_client::{GroupName, TopicName};
 
 use crate::{
     context::{Context, Output},

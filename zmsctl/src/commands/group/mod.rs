@@ -9,11 +9,8 @@ mod reset;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, EntryName, Format, GroupMeta, Safety},
-    consumer::ConsumeFrom,
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, consumer::ConsumeFrom};
+use zms_sdk_operator::admin::{Admin, EntryName, Format, GroupMeta, Safety};
 
 use self::link_args::LinkArgs;
 use crate::{

@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use clap::{ArgGroup, Args};
 use serde_json::Value;
 use zms_core::zmsctl;
-use zms_sdk::{ClusterName, GroupName, TopicName, admin::GroupMeta};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::GroupMeta;
 
 use crate::{
     context::{Context, run_blocking},

@@ -3,7 +3,7 @@
 use clap::{ArgGroup, Args, ValueEnum};
 use glob::Pattern;
 use serde_json::json;
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 use super::wait::no_such_group;
 use crate::{

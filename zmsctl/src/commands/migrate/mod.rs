@@ -7,7 +7,7 @@ mod verify;
 mod wait;
 
 use clap::Subcommand;
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk_client::{GroupName, TopicName};
 
 use self::resume::{OverrideArgs, RunArgs};
 use crate::{context::Context, error::CommandError, foreground::options::VerifyArgs, output::view::View};

@@ -5,12 +5,10 @@ use std::num::NonZeroU64;
 use clap::Args;
 use serde_json::json;
 use zms_core::zmsctl;
-use zms_sdk::{
-    GroupName, TopicName,
-    migration::{
-        Migrator, SafetyOverrides,
-        failure_topics::{Action, Covered, Selection},
-    },
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::migration::{
+    Migrator, SafetyOverrides,
+    failure_topics::{Action, Covered, Selection},
 };
 
 use crate::{

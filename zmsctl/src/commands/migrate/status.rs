@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::{
     admin::AdminError,
     migration::{
         Blocker, MigrationProgress, Migrator, PastMigration, PastOutcome, Phase, Warning,

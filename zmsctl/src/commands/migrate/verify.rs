@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
-    migration::{CheckStatus, failure_topics::Selection},
-};
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{CheckStatus, failure_topics::Selection};
 
 use crate::{
     context::Context,

@@ -7,8 +7,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use zms_core::zmsctl;
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::{Admin, AdminError},
     migration::{
         Migrator, Phase,

@@ -3,7 +3,8 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::{Value, json};
-use zms_sdk::{ClusterName, TopicName, migration::CheckStatus};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::CheckStatus;
 
 use crate::{
     ops::{

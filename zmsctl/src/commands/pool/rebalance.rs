@@ -5,10 +5,8 @@ use std::{collections::BTreeMap, fmt::Write as _, num::NonZeroU16};
 use clap::Args;
 use serde_json::json;
 use zms_core::metadata::PoolSettings;
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{DrainOptions, DrainProgress, Migrator},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{DrainOptions, DrainProgress, Migrator};
 
 use super::{proposal::Proposal, unknown_loads};
 use crate::{

@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read};
 
 use tokio::sync::mpsc;
-use zms_sdk::Message;
+use zms_sdk_client::Message;
 
 use super::{ProduceArgs, line::LineParser};
 use crate::{error::CommandError, output::print::note, text::plural};

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde_json::{Map, Value};
-use zms_sdk::Message;
+use zms_sdk_client::Message;
 
 /// The fields that describe where a message was read. They are accepted, but not sent.
 const IGNORED: [&str; 4] = ["cluster", "topic", "offset", "deadLetter"];

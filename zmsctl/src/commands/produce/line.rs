@@ -1,7 +1,7 @@
 //! Turns lines of stdin into messages.
 
 use zms_core::text::has_wide_mark;
-use zms_sdk::Message;
+use zms_sdk_client::Message;
 
 use super::{InputFormat, ProduceArgs, json::JsonArgs};
 use crate::error::CommandError;

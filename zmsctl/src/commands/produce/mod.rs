@@ -12,7 +12,7 @@ use std::{
 use clap::Args;
 use serde_json::{Value, json};
 use tokio::sync::oneshot;
-use zms_sdk::{Message, Producer, Receipt, SendError, TopicName, producer::SendOutcome};
+use zms_sdk_client::{Message, Producer, Receipt, SendError, TopicName, producer::SendOutcome};
 
 use self::{input::Input, json::JsonArgs};
 use crate::{

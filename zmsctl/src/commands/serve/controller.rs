@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use clap::Args;
 use tokio::sync::watch;
-use zms_sdk::{
-    migration::{Controller, ControllerOptions, ControllerStatus, FailoverPolicy, presence::HOST_NAME},
-    spi::SharedRegistry,
+use zms_sdk_client::registry::port::SharedRegistry;
+use zms_sdk_operator::migration::{
+    Controller, ControllerOptions, ControllerStatus, FailoverPolicy, presence::HOST_NAME,
 };
 
 use crate::{error::CommandError, output::print::note, time::parse_duration};

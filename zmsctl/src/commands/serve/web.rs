@@ -20,7 +20,7 @@ use tokio::{
     sync::{oneshot, watch},
     time::timeout,
 };
-use zms_sdk::migration::ControllerStatus;
+use zms_sdk_operator::migration::ControllerStatus;
 
 use super::http::{self, Password};
 use crate::{

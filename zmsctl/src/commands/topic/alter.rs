@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use clap::{ArgGroup, Args};
 use serde_json::json;
 use zms_core::zmsctl;
-use zms_sdk::TopicName;
+use zms_sdk_client::TopicName;
 
 use crate::{
     args::{parse_config, removal::LossArgs},

@@ -3,11 +3,8 @@
 use clap::Args;
 use serde_json::json;
 use zms_core::{metadata::PoolSettings, zmsctl};
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{Admin, AdminError, EntryName, Format, Safety},
-    spi::NewTopic,
-};
+use zms_sdk_client::{ClusterName, TopicName, engine::NewTopic};
+use zms_sdk_operator::admin::{Admin, AdminError, EntryName, Format, Safety};
 
 use super::standby::StandbyArgs;
 use crate::{

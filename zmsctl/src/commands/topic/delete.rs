@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde_json::{Value, json};
-use zms_sdk::TopicName;
+use zms_sdk_client::TopicName;
 
 use crate::{
     args::removal::Confirmation,

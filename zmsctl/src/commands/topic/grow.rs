@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::{
     admin::AdminError,
     migration::{GrowOptions, MigrationHandle, Mode, Phase, Risk, SafetyOverrides},
 };
@@ -128,7 +128,7 @@ impl GrowArgs {
         let cluster = context.admin().await?.topic(topic).await?.cluster;
         let resumes = self.unfinished(context).await?;
         let preflight = match resumes {
-            Some(_) => zms_sdk::migration::Preflight::default(),
+            Some(_) => zms_sdk_operator::migration::Preflight::default(),
             None => migrator(context).await?.preflight_grow(topic, &self.options()).await?,
         };
         let checklist = Checklist::new(topic, &preflight);

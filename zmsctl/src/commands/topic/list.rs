@@ -1,6 +1,6 @@
 //! `zmsctl topic list`.
 
-use zms_sdk::TopicName;
+use zms_sdk_client::TopicName;
 
 use crate::{
     context::Context,

@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 
 use clap::Args;
-use zms_sdk::{
-    TopicName,
-    migration::{
-        MigrationError, MigrationHandle, Migrator, Preflight,
-        failure_topics::{Action, Selection},
-    },
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{
+    MigrationError, MigrationHandle, Migrator, Preflight,
+    failure_topics::{Action, Selection},
 };
 
 use crate::{

@@ -16,10 +16,8 @@ mod tail;
 use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use zms_core::zmsctl;
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{Admin, AdminError, EntryName, StatisticsLogger, TopicMeta},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError, EntryName, StatisticsLogger, TopicMeta};
 
 use self::{create::CreateArgs, grow::GrowArgs, migrate::MigrateArgs, standby::StandbyArgs};
 use crate::{

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use zms_core::{consumer::retry_topic, metadata::property::nearest, zmsctl};
-use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::Admin;
 
 use crate::{
     context::Context,

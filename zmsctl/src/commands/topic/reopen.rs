@@ -3,8 +3,8 @@
 use clap::Args;
 use serde_json::json;
 use zms_core::zmsctl;
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::AdminError,
     migration::{Blocker, MigrationError, ReopenOutcome},
 };

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use serde_json::{Value, json};
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 use crate::{
     args::removal::{AutoCreationArgs, Confirmation, LossArgs},

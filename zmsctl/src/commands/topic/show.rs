@@ -2,7 +2,8 @@
 
 use serde_json::{Value, json};
 use zms_core::migration::Record;
-use zms_sdk::{ClusterName, TopicName, admin::Admin};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::admin::Admin;
 
 use crate::{
     context::Context,

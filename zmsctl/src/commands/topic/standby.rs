@@ -2,7 +2,8 @@
 
 use clap::Args;
 use zms_core::consumer::retry_topic;
-use zms_sdk::{ClusterName, TopicName, admin::TopicMeta};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::admin::TopicMeta;
 
 use crate::{
     context::Context,

@@ -6,7 +6,7 @@ mod report;
 use std::{sync::Arc, time::Duration};
 
 use clap::Args;
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk_client::{GroupName, TopicName};
 
 use self::progress::ProgressLine;
 use crate::{

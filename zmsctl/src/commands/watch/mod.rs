@@ -10,7 +10,7 @@ use tokio::{
     task::JoinSet,
     time::{Instant, timeout},
 };
-use zms_sdk::admin::AdminError;
+use zms_sdk_operator::admin::AdminError;
 
 use crate::{
     args::WindowArgs,

@@ -5,12 +5,10 @@ use std::fmt::Write as _;
 use futures_util::future::try_join_all;
 use serde_json::{Value, json};
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
-    migration::{
-        Check, CheckStatus, Migrator,
-        failure_topics::{CHECK, Covered, Selection, Stage},
-    },
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{
+    Check, CheckStatus, Migrator,
+    failure_topics::{CHECK, Covered, Selection, Stage},
 };
 
 use super::{KEY, kind, label};

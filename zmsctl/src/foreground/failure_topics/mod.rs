@@ -1,4 +1,4 @@
-//! Shows the migrations of the [retry and dead-letter topics](zms_sdk::migration::failure_topics)
+//! Shows the migrations of the [retry and dead-letter topics](zms_sdk_operator::migration::failure_topics)
 //! of a topic's groups.
 //!
 //! - [`inspection`] adds them to the commands that change nothing.
@@ -8,7 +8,7 @@ pub(crate) mod inspection;
 mod runs;
 
 use serde_json::{Value, json};
-use zms_sdk::migration::failure_topics::{FailureTopic, Selection};
+use zms_sdk_operator::migration::failure_topics::{FailureTopic, Selection};
 
 pub(crate) use self::runs::Runs;
 use crate::{context::Output, output::print::note};

@@ -8,13 +8,11 @@ use std::{
 use serde_json::json;
 use tokio::time::timeout;
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
-    migration::{
-        ClusterDrain, DrainProgress, MigrationError, MigrationHandle, MigrationOutcome, Migrator, Phase,
-        TopicDrain, TopicState,
-        failure_topics::{Action, Covered, Selection, Stage},
-    },
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{
+    ClusterDrain, DrainProgress, MigrationError, MigrationHandle, MigrationOutcome, Migrator, Phase,
+    TopicDrain, TopicState,
+    failure_topics::{Action, Covered, Selection, Stage},
 };
 
 use crate::{

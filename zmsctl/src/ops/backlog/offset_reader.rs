@@ -11,12 +11,12 @@ use futures_util::{
     stream::{self, StreamExt},
 };
 use tokio::{sync::Mutex, time::Instant};
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, GroupName, TopicName,
-    admin::{Admin, ClusterMeta, GroupMeta},
+    engine::{ClusterAdmin, EngineError},
     producer::FailureKind,
-    spi::{ClusterAdmin, EngineError},
 };
+use zms_sdk_operator::admin::{Admin, ClusterMeta, GroupMeta};
 
 use super::{
     rate::{Offsets, Sample},

@@ -5,10 +5,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_sdk::{
+use zms_sdk_client::{
     GroupName, TopicName,
+    engine::{ClusterAdmin, EngineError, LogRange},
     producer::FailureKind,
-    spi::{ClusterAdmin, EngineError, LogRange},
 };
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);

@@ -8,7 +8,7 @@ use std::{
 };
 
 use tokio::time::Instant;
-use zms_sdk::{ClusterName, TopicName, spi::LogRange};
+use zms_sdk_client::{ClusterName, TopicName, engine::LogRange};
 
 use crate::ops::backlog::offsets::GroupOffsets;
 

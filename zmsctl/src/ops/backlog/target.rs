@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
 use zms_core::migration::{Mode, Phase};
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, GroupMeta, TopicMeta},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, GroupMeta, TopicMeta};
 
 use crate::{
     error::CommandError,

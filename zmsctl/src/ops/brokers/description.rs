@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use serde::Serialize;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    admin::{Admin, GrayRelease},
-    spi::{EngineError, MigrationClient},
+    engine::{EngineError, migration::MigrationClient},
 };
+use zms_sdk_operator::admin::{Admin, GrayRelease};
 
 use super::configs;
 use crate::{

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
-use zms_sdk::{
+use zms_core::{metadata::ClusterSpec, routing::resolve::ClusterFault};
+use zms_sdk_client::{
     ClusterName,
-    admin::{Admin, ClusterMeta},
-    spi::{
-        ClusterAdmin, ClusterFault, ClusterSpec, Engine, Engines, MigrationClient, MigrationEngine, OpenError,
+    engine::{
+        ClusterAdmin, Engine, Engines, OpenError,
+        migration::{MigrationClient, MigrationEngine},
     },
 };
+use zms_sdk_operator::admin::{Admin, ClusterMeta};
 
 use crate::error::CommandError;
 

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use zms_core::{metadata::BrokerKind, zmsctl};
-use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::Admin;
 
 use crate::{context::run_blocking, error::CommandError, ops::brokers::endpoint::Endpoint};
 
@@ -21,7 +22,7 @@ pub(crate) async fn on_cluster(
 ) -> Result<(), CommandError> {
     if admin.cluster(cluster).await.is_ok_and(|entry| entry.broker == BrokerKind::RocketMq) {
         let client = Endpoint::read(admin, cluster).await?.admin()?;
-        let failed = |error: zms_sdk::spi::EngineError| CommandError::Other(error.reason);
+        let failed = |error: zms_sdk_client::engine::EngineError| CommandError::Other(error.reason);
         run_blocking(move || client.create_group(&group, &topic, timeout).map_err(failed)).await?;
     }
     Ok(())

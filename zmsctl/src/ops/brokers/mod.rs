@@ -13,15 +13,17 @@ use std::{
 
 use tokio::sync::{Mutex, OnceCell};
 use zms_core::command::quoted;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    admin::Admin,
-    producer::FailureKind,
-    spi::{
-        BrokerGroup, Capabilities, ClusterAdmin, EngineError, Inspector, Listing, MigrationClient, NewTopic,
-        TopicAdmin, TopicInfo,
+    engine::{
+        Capabilities, ClusterAdmin, EngineError, NewTopic, TopicInfo,
+        inspect::{BrokerGroup, Inspector, Listing},
+        migration::MigrationClient,
+        topic_admin::TopicAdmin,
     },
+    producer::FailureKind,
 };
+use zms_sdk_operator::admin::Admin;
 
 use self::endpoint::Endpoint;
 use super::problem::{CircuitBreaker, Problem};

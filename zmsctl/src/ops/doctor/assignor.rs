@@ -4,10 +4,8 @@ use zms_core::{
     consumer::assignor::{ASSIGNOR_PROPERTY, Assignor, GroupDescription, Peer},
     zmsctl,
 };
-use zms_sdk::{
-    GroupName,
-    admin::{GroupMeta, LiveClient},
-};
+use zms_sdk_client::GroupName;
+use zms_sdk_operator::admin::{GroupMeta, LiveClient};
 
 use super::{finding::Finding, subject::Subject};
 

@@ -7,7 +7,8 @@ use zms_core::{
     migration::{ConfigFence, failover::standby_of, is_fence_config},
     zmsctl,
 };
-use zms_sdk::{ClusterName, TopicName, migration::CLUSTER_BOUND, spi::TopicConfig};
+use zms_sdk_client::{ClusterName, TopicName, engine::migration::TopicConfig};
+use zms_sdk_operator::migration::CLUSTER_BOUND;
 
 use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{

@@ -3,7 +3,7 @@
 
 use futures_util::{StreamExt, future::join_all, stream};
 use zms_core::{migration::Owner, zmsctl};
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 use super::{
     Request,

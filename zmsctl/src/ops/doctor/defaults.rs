@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
-use zms_sdk::ClusterName;
+use zms_sdk_client::ClusterName;
 
 use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{

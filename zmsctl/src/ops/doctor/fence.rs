@@ -9,12 +9,12 @@ use zms_core::{
     migration::{ConfigFence, History, Record},
     zmsctl,
 };
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    migration::Migrator,
+    engine::{ClusterAdmin, EngineError},
     producer::FailureKind,
-    spi::{ClusterAdmin, EngineError},
 };
+use zms_sdk_operator::migration::Migrator;
 
 use super::{
     Request, UNLESS_RESTORED,

@@ -2,7 +2,7 @@
 
 use futures_util::{StreamExt, stream};
 use zms_core::migration::{Check, CheckStatus};
-use zms_sdk::admin::{Admin, AdminError, EntryName, Format};
+use zms_sdk_operator::admin::{Admin, AdminError, EntryName, Format};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::CONCURRENCY;

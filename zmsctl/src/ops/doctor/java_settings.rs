@@ -1,9 +1,7 @@
 //! Reports settings that the registered Java clients ignore or interpret differently.
 
-use zms_sdk::{
-    GroupName, TopicName,
-    admin::{Admin, AdminError},
-};
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::registry::java::{self, Difference};

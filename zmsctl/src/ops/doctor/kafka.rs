@@ -7,12 +7,12 @@ use std::{
 };
 
 use zms_core::zmsctl;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    admin::{Admin, ClusterMeta},
+    engine::{BrokerSettings, ClusterAdmin, EngineError, OpenError, TopicInfo},
     producer::{self, FailureKind},
-    spi::{BrokerSettings, ClusterAdmin, EngineError, OpenError, TopicInfo},
 };
+use zms_sdk_operator::admin::{Admin, ClusterMeta};
 
 use super::{
     finding::Finding,

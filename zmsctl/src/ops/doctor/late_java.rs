@@ -1,7 +1,8 @@
 //! Finds the Java clients that a migration may have left on its source.
 
 use futures_util::{StreamExt, stream};
-use zms_sdk::{TopicName, admin::Format, migration::Check};
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::{admin::Format, migration::Check};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::migration::remedy;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use zms_core::zmsctl;
-use zms_sdk::{producer::Limits, spi::BrokerSettings};
+use zms_sdk_client::{engine::BrokerSettings, producer::Limits};
 
 use super::{finding::Finding, subject::Subject};
 
@@ -104,7 +104,7 @@ pub(super) fn number(settings: &BTreeMap<String, String>, name: &str) -> Option<
 
 #[cfg(test)]
 mod tests {
-    use zms_sdk::producer;
+    use zms_sdk_client::producer;
 
     use super::{super::finding::Severity, *};
 

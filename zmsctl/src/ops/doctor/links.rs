@@ -2,10 +2,8 @@
 
 use futures_util::{StreamExt, future::join, stream};
 use zms_core::{consumer::retry_topic, zmsctl};
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, GroupLinks, GroupMeta, Link},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError, GroupLinks, GroupMeta, Link};
 
 use super::{finding::Finding, retries, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{

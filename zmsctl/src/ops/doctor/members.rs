@@ -13,12 +13,12 @@ use tokio::{
     time::{Instant, sleep},
 };
 use zms_core::consumer::assignor::ASSIGNOR_PROPERTY;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, GroupName,
-    admin::{Admin, BrokerKind, GroupMeta, LiveClient, absent_consumers},
+    engine::{ClusterAdmin, EngineError},
     producer::FailureKind,
-    spi::{ClusterAdmin, EngineError},
 };
+use zms_sdk_operator::admin::{Admin, BrokerKind, GroupMeta, LiveClient, absent_consumers};
 
 use super::{
     UNLESS_RESTORED, assignor, finding::Finding, snapshot::RegistrySnapshot, subject::Subject,

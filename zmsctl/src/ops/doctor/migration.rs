@@ -2,10 +2,8 @@
 
 use futures_util::future::join_all;
 use zms_core::zmsctl;
-use zms_sdk::{
-    ClusterName,
-    migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator},
-};
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator};
 
 use super::{Request, finding::Finding, plain_groups, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{

@@ -31,7 +31,7 @@ mod uncommitted;
 mod unfinished;
 mod unread;
 
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 use self::{finding::Finding, snapshot::RegistrySnapshot};
 use crate::{context::Context, error::CommandError};

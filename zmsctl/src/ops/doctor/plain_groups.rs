@@ -2,12 +2,10 @@
 
 use futures_util::{StreamExt, stream};
 use zms_core::zmsctl;
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{
-        Migrator,
-        hand_over::{HandOver, State},
-    },
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{
+    Migrator,
+    hand_over::{HandOver, State},
 };
 
 use super::{Request, finding::Finding, subject::Subject};

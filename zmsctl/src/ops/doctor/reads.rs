@@ -2,9 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use zms_sdk::{
+use zms_sdk_client::{
     TopicName,
-    spi::{ClusterAdmin, EngineError},
+    engine::{ClusterAdmin, EngineError},
 };
 
 use super::{finding::Finding, subject::Subject};

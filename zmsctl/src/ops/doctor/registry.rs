@@ -6,12 +6,8 @@ use zms_core::{
     metadata::property::{self, Scope as Settings},
     zmsctl,
 };
-use zms_sdk::{
-    ClusterName, GroupName, NameError, TopicName,
-    admin::{ClusterMeta, GrayRelease, GroupMeta, MetaError, TopicMeta},
-    consumer, producer,
-    spi::Engines,
-};
+use zms_sdk_client::{ClusterName, GroupName, NameError, TopicName, consumer, engine::Engines, producer};
+use zms_sdk_operator::admin::{ClusterMeta, GrayRelease, GroupMeta, MetaError, TopicMeta};
 
 use super::{finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::ops::registry::snapshot::Entries;

@@ -3,10 +3,8 @@
 use std::time::Duration;
 
 use zms_core::zmsctl;
-use zms_sdk::{
-    GroupName, TopicName,
-    admin::{Admin, AdminError},
-};
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError};
 
 use super::{finding::Finding, links::LinkedGroup, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{

@@ -1,7 +1,7 @@
 //! Reports ACLs that let anyone add an entry to a protected registry, or change one that refers to a secret.
 
 use zms_core::metadata::path;
-use zms_sdk::spi::{Registry, RegistryError, Right};
+use zms_sdk_client::registry::port::{Registry, RegistryError, Right};
 
 use super::{
     finding::Finding,

@@ -1,7 +1,7 @@
 //! Reports settings that the ZMS console has erased, or could erase for good.
 
 use zms_core::zmsctl;
-use zms_sdk::admin::{Admin, BackupState, Format, UnsyncedEntry};
+use zms_sdk_operator::admin::{Admin, BackupState, Format, UnsyncedEntry};
 
 use super::{
     finding::Finding,

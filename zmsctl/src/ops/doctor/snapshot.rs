@@ -6,11 +6,8 @@ use std::{
 };
 
 use zms_core::migration::Record;
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, ClusterMeta, GroupMeta, MetaError, TopicMeta},
-    spi::RegistryError,
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, registry::port::RegistryError};
+use zms_sdk_operator::admin::{Admin, AdminError, ClusterMeta, GroupMeta, MetaError, TopicMeta};
 
 use super::{Request, finding::Finding, subject::Subject};
 use crate::{

@@ -1,8 +1,8 @@
 //! Finds topics that have a standby but are not protected.
 
 use zms_core::{metadata::path, migration::failover::standby_of, zmsctl};
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::AdminError,
     migration::{Check, CheckStatus, FailoverState},
 };

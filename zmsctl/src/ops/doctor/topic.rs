@@ -1,10 +1,8 @@
 //! Checks a topic's leaders, replication and config.
 
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
-    admin::{BrokerKind, ClusterMeta},
-};
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::admin::{BrokerKind, ClusterMeta};
 
 use super::{UNLESS_RESTORED, finding::Finding, kafka::TopicDescription, limits::number, subject::Subject};
 use crate::text::plural;
@@ -175,7 +173,8 @@ pub(super) fn partition_list(partitions: &[i32]) -> String {
 mod tests {
     use std::collections::BTreeMap;
 
-    use zms_sdk::{admin::Format, spi::TopicInfo};
+    use zms_sdk_client::engine::TopicInfo;
+    use zms_sdk_operator::admin::Format;
 
     use super::{super::finding::Severity, *};
 

@@ -1,9 +1,9 @@
 //! Reports the partitions that the SDK would read from their start if it took over a plain group.
 
 use zms_core::{consumer::start_offset::unread_offsets, zmsctl};
-use zms_sdk::{
+use zms_sdk_client::{
     GroupName, TopicName,
-    spi::{CommittedOffset, LogRange},
+    engine::{CommittedOffset, LogRange},
 };
 
 use super::{finding::Finding, subject::Subject, topic::partition_list};

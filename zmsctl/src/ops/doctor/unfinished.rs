@@ -1,8 +1,8 @@
 //! Reports the migrations and drains that have not ended, and whether a process runs them.
 
 use zms_core::{migration::Record, zmsctl};
-use zms_sdk::{
-    TopicName,
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::{
     admin::{Admin, AdminError},
     migration::presence::{Presences, Subject},
 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use zms_sdk::{ClusterName, GroupName};
+use zms_sdk_client::{ClusterName, GroupName};
 
 use super::{Request, finding::Finding, snapshot::RegistrySnapshot, subject::Subject};
 use crate::{

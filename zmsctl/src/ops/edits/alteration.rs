@@ -7,12 +7,10 @@ use zms_core::{
     migration::{ConfigFence, Owner, Record, failover::standby_of, is_fence_config},
     zmsctl,
 };
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{Admin, AdminError},
-    producer::FailureKind,
-    spi::{Op, TopicConfig},
+use zms_sdk_client::{
+    ClusterName, TopicName, engine::migration::TopicConfig, producer::FailureKind, registry::port::Op,
 };
+use zms_sdk_operator::admin::{Admin, AdminError};
 
 use crate::ops::{
     backlog::stranded::clusters_of,

@@ -3,12 +3,8 @@
 use std::time::Duration;
 
 use zms_core::{metadata::BrokerKind, routing::resolve::ASSUMED_PRODUCER_EXPIRATION, zmsctl};
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{Admin, AdminError, ClusterMeta},
-    producer::FailureKind,
-    spi::BrokerSettings,
-};
+use zms_sdk_client::{ClusterName, TopicName, engine::BrokerSettings, producer::FailureKind};
+use zms_sdk_operator::admin::{Admin, AdminError, ClusterMeta};
 
 use crate::{
     context::{Context, run_blocking},

@@ -3,10 +3,8 @@
 use std::collections::BTreeSet;
 
 use zms_core::zmsctl;
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, Format, GroupMeta, Safety},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, Format, GroupMeta, Safety};
 
 use crate::{
     context::Context,

@@ -1,6 +1,6 @@
 //! Declares copies to be ours. The [inventory](crate::ops::inventory) judges the others.
 
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 use crate::{context::Context, error::CommandError, ops::brokers::Connections};
 

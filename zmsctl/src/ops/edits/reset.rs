@@ -4,11 +4,11 @@ use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
 use zms_core::{consumer::start_offset::unread_offsets, text::escaped};
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, GroupName, TopicName,
     consumer::ConsumeFrom,
+    engine::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
     producer::FailureKind,
-    spi::{ClusterAdmin, CommittedOffset, EngineError, GroupMember, LogRange},
 };
 
 use crate::{error::CommandError, ops::backlog::offsets::retry_coordinator_lookup, time};

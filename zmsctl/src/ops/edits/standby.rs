@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use zms_core::migration::failover::standby_of;
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::{GroupMeta, Link, Safety, TopicMeta},
     migration::{Check, CheckStatus},
 };

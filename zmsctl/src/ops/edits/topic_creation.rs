@@ -6,10 +6,10 @@ use std::{
 };
 
 use zms_core::zmsctl;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
+    engine::{ClusterAdmin, EngineError, NewTopic},
     producer::FailureKind,
-    spi::{ClusterAdmin, EngineError, NewTopic},
 };
 
 use crate::{

@@ -2,10 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{Admin, AdminError, Format, Safety, TopicMeta},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError, Format, Safety, TopicMeta};
 
 use crate::ops::{
     backlog::stranded::{TopicChange, clusters_of},

@@ -8,11 +8,11 @@ use std::{
 use futures_util::{StreamExt, TryStreamExt, stream};
 use tokio::sync::OnceCell;
 use zms_core::migration::HistoryCopy;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName,
-    migration::Migrator,
-    spi::{BrokerGroup, BrokerSettings},
+    engine::{BrokerSettings, inspect::BrokerGroup},
 };
+use zms_sdk_operator::migration::Migrator;
 
 use crate::{
     error::CommandError,
@@ -103,7 +103,7 @@ impl Cluster {
 
     /// Returns the configs of a topic that sets none, as far as the brokers agree on them.
     pub(crate) async fn topic_defaults(&self) -> Result<BTreeMap<String, String>, Problem> {
-        Ok(zms_sdk::migration::topic_defaults(self.settings().await?))
+        Ok(zms_sdk_operator::migration::topic_defaults(self.settings().await?))
     }
 
     async fn settings(&self) -> Result<&Vec<BrokerSettings>, Problem> {

@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn every_config_that_a_migration_knows_is_classified() {
-        for name in zms_sdk::migration::classified_settings() {
+        for name in zms_sdk_operator::migration::classified_settings() {
             // One of the two directions is safe for every config that is known.
             let effects = [("false", "true"), ("true", "false")]
                 .map(|(from, to)| Effect::of(name, Some(from), Some(to), false));

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc, time::Duration};
 
-use zms_sdk::spi::{Committer, LogRange};
+use zms_sdk_client::engine::{LogRange, inspect::Committer};
 
 use super::{Cluster, Topic};
 use crate::{

@@ -8,7 +8,8 @@ use zms_core::{
     stats::statistics::is_internal,
     zmsctl,
 };
-use zms_sdk::{ClusterName, TopicName, migration::hand_over::Claim};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::hand_over::Claim;
 
 use super::{
     Inventory, Removal, Topic,

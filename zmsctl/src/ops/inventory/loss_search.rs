@@ -3,12 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::{consumer::start_offset::unread_offsets, metadata::path, migration::GroupState, zmsctl};
-use zms_sdk::{
-    ClusterName, GroupName,
+use zms_sdk_client::{ClusterName, GroupName, consumer::ConsumeFrom, engine::LogRange};
+use zms_sdk_operator::{
     admin::GroupMeta,
-    consumer::ConsumeFrom,
     migration::{CheckStatus, hand_over::Claim},
-    spi::LogRange,
 };
 
 use super::{

@@ -23,8 +23,8 @@ use std::{
 
 use tokio::sync::OnceCell;
 use zms_core::migration::{CopyFacts, Owner};
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::{Admin, AdminError},
     migration::Migrator,
 };

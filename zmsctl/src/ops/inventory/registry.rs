@@ -6,10 +6,8 @@ use zms_core::{
     consumer::retry_topic,
     migration::{CopyNote, History, Record, failover::standby_of},
 };
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, GroupMeta, TopicMeta},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError, GroupMeta, TopicMeta};
 
 use crate::{
     context::Context,

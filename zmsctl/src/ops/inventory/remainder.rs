@@ -3,7 +3,7 @@
 use futures_util::{StreamExt, stream};
 use serde::Serialize;
 use zms_core::zmsctl;
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 use super::{Inventory, internal_names::has_internal_name};
 use crate::{

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::{metadata::path, migration::CopyNote};
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 use super::{Inventory, Topic};
 use crate::ops::{CONCURRENCY, problem::Problem};

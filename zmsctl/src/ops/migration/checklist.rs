@@ -6,10 +6,8 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use zms_sdk::{
-    TopicName,
-    migration::{Cause, Check, CheckStatus, PlannedGroup, Preflight, Remedy, Risk},
-};
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{Cause, Check, CheckStatus, PlannedGroup, Preflight, Remedy, Risk};
 
 use super::{
     digest::group_lines,

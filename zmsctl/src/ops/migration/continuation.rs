@@ -3,12 +3,10 @@
 use std::collections::BTreeSet;
 
 use zms_core::{migration::Record, zmsctl};
-use zms_sdk::{
-    GroupName, TopicName,
-    migration::{
-        Migrator, Phase, SafetyOverrides,
-        failure_topics::{Action, Covered, Selection, Stage, has_same_route},
-    },
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::migration::{
+    Migrator, Phase, SafetyOverrides,
+    failure_topics::{Action, Covered, Selection, Stage, has_same_route},
 };
 
 use crate::{context::Context, error::CommandError};

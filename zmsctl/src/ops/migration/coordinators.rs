@@ -1,11 +1,10 @@
 //! Says who runs a migration. The status, `doctor`, the page and the metrics all ask here.
 
 use serde::Serialize;
-use zms_sdk::{
-    TopicName,
+use zms_sdk_client::{TopicName, registry::port::SharedRegistry};
+use zms_sdk_operator::{
     admin::AdminError,
     migration::presence::{Presence, Presences, Subject},
-    spi::SharedRegistry,
 };
 
 use crate::text::sanitize;

@@ -5,10 +5,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use zms_sdk::{
-    TopicName,
-    migration::{Cause, Check, CheckStatus, PlannedGroup, Preflight, Remedy},
-};
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::migration::{Cause, Check, CheckStatus, PlannedGroup, Preflight, Remedy};
 
 use super::{
     checklist::{Checklist, lines_of},

@@ -6,8 +6,8 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use glob::Pattern;
 use serde::Serialize;
 use zms_core::{consumer::retry_topic, metadata::path};
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::{
     admin::{Admin, AdminError, GroupMeta, Safety},
     migration::{
         Migrator,

@@ -7,11 +7,13 @@ use std::{collections::BTreeSet, time::Duration};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use zms_core::zmsctl;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
+    registry::port::{Registry, RegistryError},
+};
+use zms_sdk_operator::{
     admin::{Admin, AdminError},
     migration::presence::{Presences, Subject},
-    spi::{Registry, RegistryError},
 };
 
 use super::coordinators::Coordinators;
@@ -197,7 +199,7 @@ async fn put(registry: &dyn Registry, path: &str, value: &impl Serialize) -> Res
 #[cfg(test)]
 mod stored_data {
     use serde_json::Value;
-    use zms_sdk::testing::MemoryRegistry;
+    use zms_sdk_client::registry::MemoryRegistry;
 
     use super::*;
 

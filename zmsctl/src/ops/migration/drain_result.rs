@@ -1,10 +1,8 @@
 //! Counts the topics of a drain, and judges whether it is complete.
 
-use zms_sdk::{
-    ClusterName,
-    migration::{
-        CopyProgress, DrainProgress, Inventory, MigrationError, MigrationOutcome, Phase, TopicState,
-    },
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::migration::{
+    CopyProgress, DrainProgress, Inventory, MigrationError, MigrationOutcome, Phase, TopicState,
 };
 
 use super::progress;

@@ -1,8 +1,8 @@
 //! What several commands show about a topic's standby, and how they prepare one.
 
 use zms_core::migration::failover::standby_of;
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::{
     admin::{Admin, AdminError, TopicMeta},
     migration::{Check, CheckStatus, FailoverState, TopicStatus},
 };

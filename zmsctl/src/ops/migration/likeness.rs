@@ -5,10 +5,8 @@
 
 use std::mem::{Discriminant, discriminant};
 
-use zms_sdk::{
-    migration::{Blocker, Cause, Check, CheckStatus, MigrationError, Risk, Warning},
-    spi::RegistryError,
-};
+use zms_sdk_client::registry::port::RegistryError;
+use zms_sdk_operator::migration::{Blocker, Cause, Check, CheckStatus, MigrationError, Risk, Warning};
 
 /// A key that is equal for findings which are alike.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]

@@ -1,10 +1,8 @@
 //! Describes the phases of a migration, and the remedy for each blocker.
 
 use zms_core::zmsctl;
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{Blocker, MigrationProgress, Mode, Phase},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{Blocker, MigrationProgress, Mode, Phase};
 
 /// The phases in which a migration can be aborted.
 const ABORTABLE: [Phase; 4] = [Phase::Init, Phase::Prepare, Phase::Fence, Phase::Cut];

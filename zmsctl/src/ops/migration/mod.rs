@@ -1,4 +1,4 @@
-//! Reads and describes migrations, which [`zms_sdk::migration`] runs.
+//! Reads and describes migrations, which [`zms_sdk_operator::migration`] runs.
 
 pub(crate) mod checklist;
 pub(crate) mod continuation;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use zms_sdk::migration::{
+use zms_sdk_operator::migration::{
     Migrator,
     hand_over::{HandOver, State},
 };

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use zms_core::zmsctl;
-use zms_sdk::migration::{AckStatus, Blocker, ClientRole, GroupProgress, MigrationProgress, Phase};
+use zms_sdk_operator::migration::{AckStatus, Blocker, ClientRole, GroupProgress, MigrationProgress, Phase};
 
 use crate::{
     ops::migration::{

@@ -1,7 +1,7 @@
 //! Spells the remedies of checks for the command line.
 
 use zms_core::command::Command;
-use zms_sdk::migration::{Check, CheckStatus, JointMigration, MigrationError, Remedy, Risk};
+use zms_sdk_operator::migration::{Check, CheckStatus, JointMigration, MigrationError, Remedy, Risk};
 
 /// Returns the remedy of a check, preceded by the flag that overrides it. A command stays at the end, to be
 /// copied.
@@ -66,7 +66,7 @@ pub(crate) fn override_flag(risk: Risk) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use zms_sdk::migration::Mode;
+    use zms_sdk_operator::migration::Mode;
 
     use super::*;
 

@@ -1,8 +1,8 @@
 //! Decides whether `topic migrate` starts a migration or resumes one, and judges the results.
 
 use zms_core::{migration::Record, zmsctl};
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::{Admin, AdminError},
     migration::{
         MigrationOptions, MigrationOutcome, Mode, Phase, TopicState,

@@ -12,11 +12,11 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;
 use zms_core::migration::PastOutcome;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    migration::{ControllerStatus, FailoverState, hand_over::HandOver},
-    spi::{Session, SessionState},
+    registry::port::{Session, SessionState},
 };
+use zms_sdk_operator::migration::{ControllerStatus, FailoverState, hand_over::HandOver};
 
 use super::{details::Details, history::History};
 use crate::ops::migration::progress::Wait;

@@ -7,7 +7,8 @@ use zms_core::{
     migration::Owner,
     placement::{Assignment, Obstacle, Unit, Usage},
 };
-use zms_sdk::{ClusterName, TopicName, admin::Admin, spi::NewTopic};
+use zms_sdk_client::{ClusterName, TopicName, engine::NewTopic};
+use zms_sdk_operator::admin::Admin;
 
 use super::{PoolLoad, measurement::Measurement, percent, settings_of};
 use crate::{

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::consumer::retry_topic;
-use zms_sdk::TopicName;
+use zms_sdk_client::TopicName;
 
 use crate::ops::registry::group_links::LinkedGroup;
 

@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::placement::{Usage, WINDOWS, window_starts};
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    admin::Admin,
+    engine::{EngineError, topic_admin::Footprint},
     producer::FailureKind,
-    spi::{EngineError, Footprint},
 };
+use zms_sdk_operator::admin::Admin;
 
 use crate::{
     context::Context,

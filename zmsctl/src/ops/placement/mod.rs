@@ -19,10 +19,8 @@ use zms_core::{
     placement::{self, Pool},
     zmsctl,
 };
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{Admin, AdminError, ClusterMeta},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError, ClusterMeta};
 
 use self::measurement::Measurement;
 pub(crate) use self::{

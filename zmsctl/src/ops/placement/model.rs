@@ -6,7 +6,8 @@ use zms_core::{
     migration::{PastOutcome, Record},
     placement::{Pool, Unit, Usage},
 };
-use zms_sdk::{ClusterName, TopicName, admin::TopicMeta};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::admin::TopicMeta;
 
 use super::{
     Member, PoolLoad, UnitTopics,

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use zms_core::placement::{Assignment, Move};
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{Check, MigrationOptions, Migrator, Preflight},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{Check, MigrationOptions, Migrator, Preflight};
 
 use crate::{error::CommandError, ops::placement::PoolLoad};
 

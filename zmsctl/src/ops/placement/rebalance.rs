@@ -5,12 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, stream};
 use zms_core::{placement::Assignment, stats::statistics::is_internal, zmsctl};
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{
-        Check, CheckStatus, DrainProgress, MigrationOptions, MigrationOutcome, Migrator, TopicState,
-        hand_over,
-    },
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{
+    Check, CheckStatus, DrainProgress, MigrationOptions, MigrationOutcome, Migrator, TopicState, hand_over,
 };
 
 use super::{PoolLoad, moves::CheckedMoves};

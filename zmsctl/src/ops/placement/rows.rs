@@ -2,7 +2,8 @@
 
 use serde::Serialize;
 use zms_core::placement::{Assignment, Usage};
-use zms_sdk::{ClusterName, admin::Admin};
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::admin::Admin;
 
 use super::{Member, PoolLoad, model, pools, settings_of};
 use crate::{context::Context, error::CommandError, ops::registry::snapshot::Snapshot};

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 
 use zms_core::placement::{Assignment, Obstacle};
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{Check, CheckStatus, MigrationOptions, Migrator},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{Check, CheckStatus, MigrationOptions, Migrator};
 
 use crate::{
     context::Context,

@@ -4,10 +4,8 @@ use futures_util::{StreamExt, future::Either, stream};
 use serde::Serialize;
 use serde_json::Value;
 use zms_core::migration::PROTO;
-use zms_sdk::{
-    GroupName, TopicName,
-    admin::{Admin, AdminError, LiveClient},
-};
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError, LiveClient};
 
 use crate::error::CommandError;
 

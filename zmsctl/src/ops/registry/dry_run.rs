@@ -8,8 +8,9 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use zms_sdk::spi::{
-    AnonymousRights, BoxFuture, ChangeId, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
+use zms_core::metadata::ChangeId;
+use zms_sdk_client::registry::port::{
+    AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
     SharedRegistry,
 };
 

@@ -1,10 +1,8 @@
 //! Reads the retry and dead-letter topics of many groups.
 
 use futures_util::{StreamExt, TryStreamExt, stream};
-use zms_sdk::{
-    GroupName, TopicName,
-    admin::{Admin, AdminError, GroupLinks, GroupMeta},
-};
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, AdminError, GroupLinks, GroupMeta};
 
 /// The number of groups that are read at a time.
 const CONCURRENCY: usize = 64;

@@ -3,11 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use zms_core::metadata::BrokerKind;
-use zms_sdk::{
-    ClusterName,
-    admin::{Admin, GrayRelease, GroupMeta, LiveClient, TopicMeta},
-    consumer::ConsumeFrom,
-};
+use zms_sdk_client::{ClusterName, consumer::ConsumeFrom};
+use zms_sdk_operator::admin::{Admin, GrayRelease, GroupMeta, LiveClient, TopicMeta};
 
 use crate::text::first_few;
 

@@ -7,9 +7,9 @@ use zms_core::{
     metadata::{MetaError, path},
     migration::{DeletionLock, History, Record},
 };
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    spi::{Node, Op, Registry, RegistryError},
+    registry::port::{Node, Op, Registry, RegistryError},
 };
 
 use crate::{error::CommandError, ops::problem::Problem};

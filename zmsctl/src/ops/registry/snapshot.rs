@@ -7,11 +7,11 @@ use zms_core::{
     metadata::path,
     migration::{Record, failover},
 };
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    admin::{Admin, AdminError, ClusterMeta, Entry, GroupMeta, MetaError, TopicMeta},
-    spi::{RegistryError, SharedRegistry},
+    registry::port::{RegistryError, SharedRegistry},
 };
+use zms_sdk_operator::admin::{Admin, AdminError, ClusterMeta, Entry, GroupMeta, MetaError, TopicMeta};
 
 use super::migration_nodes::MigrationNodes;
 use crate::ops::{CONCURRENCY, problem::Problem};

@@ -3,11 +3,11 @@
 use base64::{Engine, engine::general_purpose::STANDARD};
 use serde_json::{Value, json};
 use zms_core::metadata::path;
-use zms_sdk::{
-    admin::AdminError,
-    registry::MemoryRegistry,
-    spi::{Registry, RegistryError},
+use zms_sdk_client::registry::{
+    MemoryRegistry,
+    port::{Registry, RegistryError},
 };
+use zms_sdk_operator::admin::AdminError;
 
 use crate::{
     context::Context,

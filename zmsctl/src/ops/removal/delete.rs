@@ -8,11 +8,13 @@ use zms_core::{
     migration::{DeletionLock, Owner, Record},
     zmsctl,
 };
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
+    registry::port::{Op, SharedRegistry},
+};
+use zms_sdk_operator::{
     admin::{Admin, AdminError, Safety},
     migration::Check,
-    spi::{Op, SharedRegistry},
 };
 
 use super::{

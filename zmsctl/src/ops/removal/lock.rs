@@ -5,11 +5,11 @@ use zms_core::{
     metadata::path,
     migration::{DeletionLock, Record, WriteOp},
 };
-use zms_sdk::{
+use zms_sdk_client::{
     TopicName,
-    admin::AdminError,
-    spi::{Op, RegistryError, SharedRegistry},
+    registry::port::{Op, RegistryError, SharedRegistry},
 };
+use zms_sdk_operator::admin::AdminError;
 
 use crate::{error::CommandError, ops::problem::Problem, time::now_ms};
 

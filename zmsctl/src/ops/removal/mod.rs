@@ -8,7 +8,7 @@ mod lock;
 pub(crate) mod retire;
 
 use zms_core::zmsctl;
-use zms_sdk::migration::{Check, CheckStatus};
+use zms_sdk_operator::migration::{Check, CheckStatus};
 
 use super::{inventory::TopicCopy, problem::Problem};
 use crate::ops::migration::remedy;

@@ -10,7 +10,7 @@ use zms_core::{
     },
     stats::statistics::is_internal,
 };
-use zms_sdk::{ClusterName, GroupName, TopicName, spi::Committer};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, engine::inspect::Committer};
 
 use super::survey::{Survey, Surveyor};
 use crate::{

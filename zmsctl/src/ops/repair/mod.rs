@@ -10,10 +10,8 @@ use zms_core::{
     migration::restore::{Doubt, locate},
     zmsctl,
 };
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{LiveClient, StrayClient},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::admin::{LiveClient, StrayClient};
 
 pub(crate) use self::survey::{Survey, Surveyor};
 use super::{inventory::Inventory, problem::Problem};

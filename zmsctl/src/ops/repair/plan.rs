@@ -12,10 +12,8 @@ use zms_core::{
     },
     zmsctl,
 };
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, StrayClient, TopicRepair},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{Admin, StrayClient, TopicRepair};
 
 use super::{Survey, Surveyor};
 use crate::{

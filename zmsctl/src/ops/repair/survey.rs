@@ -10,10 +10,8 @@ use zms_core::{
         restore::{CopyState, Doubt, Evidence, GroupEvidence, KeptRoute, locate},
     },
 };
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{AdminError, GroupMeta, LiveClient, StrayClient, TopicMeta},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{AdminError, GroupMeta, LiveClient, StrayClient, TopicMeta};
 
 use crate::{
     ops::{CONCURRENCY, inventory::Inventory, problem::Problem, registry::snapshot::Snapshot},

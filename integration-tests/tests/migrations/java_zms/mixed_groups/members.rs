@@ -19,7 +19,8 @@ use zms_integration_tests::{
     services::{KafkaCluster, KafkaVersion, Shared},
     wait::{TIMEOUT, await_that},
 };
-use zms_sdk::{Subscriber, Subscription, Zms, registry::ZooKeeper, spi::Registry};
+use zms_sdk::{Subscriber, Subscription, Zms, registry::ZooKeeper};
+use zms_sdk_client::registry::port::Registry;
 
 /// A topic with four partitions on cluster `a`, and a group of the same name.
 pub(super) struct Group {

@@ -18,10 +18,11 @@ use zms_integration_tests::{
 };
 use zms_sdk::{
     Subscription, Zms,
-    consumer::PartitionView,
-    migration::{CoordinatorConfig, MigrationOptions, MigrationOutcome, Migrator, Phase},
+    migration::{MigrationOptions, MigrationOutcome, Phase},
     producer::ProducerOptions,
+    status::PartitionView,
 };
+use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 use self::phase_gate::PhaseGate;
 

@@ -9,13 +9,10 @@ use zms_core::{
     migration::Record,
 };
 use zms_integration_tests::wait::within;
-use zms_sdk::{
-    TopicName,
-    migration::Phase,
-    spi::{
-        AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
-        SharedRegistry,
-    },
+use zms_sdk::{TopicName, migration::Phase};
+use zms_sdk_client::registry::port::{
+    AnonymousRights, BoxFuture, ChangeListener, Node, Op, Registry, RegistryError, Right, Session,
+    SharedRegistry,
 };
 
 type Response<'a, T> = BoxFuture<'a, Result<T, RegistryError>>;

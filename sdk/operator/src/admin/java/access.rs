@@ -4,12 +4,10 @@ use zms_core::{
     migration::{Check, Risk},
     stats::statistics::is_internal,
 };
+use zms_sdk_client::registry::port::{RegistryError, Right};
 
 use super::{ACCESS, block_if};
-use crate::{
-    admin::{Admin, entry_name::EntryName, error::AdminError},
-    registry::port::{RegistryError, Right},
-};
+use crate::admin::{Admin, entry_name::EntryName, error::AdminError};
 
 impl Admin {
     /// Extends an entry's ACL so that every client may read it, and create and delete registrations under it.

@@ -7,11 +7,9 @@ use zms_core::{
     },
     migration::failover::{ClientReport, StandbyAccess},
 };
+use zms_sdk_client::registry::port::RegistryError;
 
-use crate::{
-    migration::{reader::Reader, shared::Shared},
-    registry::port::RegistryError,
-};
+use crate::migration::{reader::Reader, shared::Shared};
 
 /// Returns a report for each registered producer, and what they say about `standby`.
 pub(super) async fn producer_reports(

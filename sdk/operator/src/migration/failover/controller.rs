@@ -15,6 +15,10 @@ use zms_core::{
         registration::RegistrationName,
     },
 };
+use zms_sdk_client::{
+    engine::Engines,
+    registry::port::{RegistryError, SharedRegistry},
+};
 
 use super::{
     election::{Candidates, Election},
@@ -23,11 +27,7 @@ use super::{
     status::{ClusterStatus, ControllerStatus, Events, FailoverState, TopicStatus},
     topics::Topic,
 };
-use crate::{
-    engine::Engines,
-    migration::{Migrator, hand_over::upkeep},
-    registry::port::{RegistryError, SharedRegistry},
-};
+use crate::migration::{Migrator, hand_over::upkeep};
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The time between rounds while sends may be waiting for a decision.

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use serde::{Deserialize, Serialize};
 use zms_core::{metadata::path::CONTROLLERS, migration::failover::FailoverPolicy};
-
-use crate::registry::port::{RegistryError, SharedRegistry};
+use zms_sdk_client::registry::port::{RegistryError, SharedRegistry};
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 

@@ -6,11 +6,9 @@ use zms_core::{
     metadata::name::TopicName,
     migration::failover::{ClusterHealth, Probe, ProbeOutcome, WriteHealth, Writes},
 };
+use zms_sdk_client::engine::survey::{Survey, WatchedTopics};
 
-use crate::{
-    engine::survey::{Survey, WatchedTopics},
-    migration::text::first_few,
-};
+use crate::migration::text::first_few;
 
 /// More topics than this are described only at intervals, unless something is wrong.
 const FEW_TOPICS: usize = 100;

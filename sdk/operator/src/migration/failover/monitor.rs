@@ -16,6 +16,7 @@ use zms_core::{
     },
     zmsctl,
 };
+use zms_sdk_client::{engine::survey::WatchedTopics, registry::port::RegistryError};
 
 use super::{
     checks::Checks,
@@ -24,7 +25,7 @@ use super::{
     status::TopicStatus,
     topics::{Registered, Topic, Topics},
 };
-use crate::{engine::survey::WatchedTopics, migration::Migrator, registry::port::RegistryError};
+use crate::migration::Migrator;
 
 /// The number of topics whose producers' reports are read at a time.
 const CONCURRENT_COUNTS: usize = 32;

@@ -12,13 +12,14 @@ use zms_core::{
     metadata::{ClusterSpec, name::ClusterName, path},
     migration::failover::{Probe, ProbeOutcome},
 };
+use zms_sdk_client::{engine::survey::WatchedTopics, registry::port::RegistryError};
 
 use super::{
     findings::Findings,
     status::ClusterStatus,
     surveyor::{Surveyor, is_inconclusive},
 };
-use crate::{engine::survey::WatchedTopics, migration::shared::Shared, registry::port::RegistryError};
+use crate::migration::shared::Shared;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 

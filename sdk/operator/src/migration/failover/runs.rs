@@ -7,16 +7,14 @@ use zms_core::{
     metadata::name::TopicName,
     migration::{Mode, SafetyOverrides, failover::Decision},
 };
+use zms_sdk_client::util::clock::unix_ms;
 
 use super::{status::Events, topics::Topic};
-use crate::{
-    migration::{
-        MigrationHandle, MigrationOptions, MigrationOutcome, Migrator,
-        action::Action,
-        options::{Precondition, PreflightScope},
-        text::first_few,
-    },
-    util::clock::unix_ms,
+use crate::migration::{
+    MigrationHandle, MigrationOptions, MigrationOutcome, Migrator,
+    action::Action,
+    options::{Precondition, PreflightScope},
+    text::first_few,
 };
 
 /// The number of topics that may be between the decision to migrate and their cutover.

@@ -11,9 +11,10 @@ use zms_core::{
     },
     text::escaped,
 };
+use zms_sdk_client::util::clock::unix_ms;
 
 use super::topics::Topic;
-use crate::{migration::json, util::clock::unix_ms};
+use crate::migration::json;
 
 /// The number of events that a status keeps.
 const MAX_EVENTS: usize = 200;

@@ -4,9 +4,9 @@ use std::{fs, sync::Arc, time::Duration};
 
 use serde_json::Value;
 use zms_core::migration::failover::FailoverPolicy;
+use zms_sdk_client::registry::{MemoryRegistry, port::SharedRegistry};
 
 use super::election::{Candidates, Election};
-use crate::registry::{MemoryRegistry, port::SharedRegistry};
 
 #[tokio::test]
 async fn a_released_controller_node_is_read_and_written_unchanged() {

@@ -10,8 +10,7 @@ use tokio::{
     time::{Instant, timeout},
 };
 use zms_core::metadata::ClusterSpec;
-
-use crate::engine::{
+use zms_sdk_client::engine::{
     EngineError, Engines, FailureKind,
     migration::{MigrationClient, MigrationEngine},
     survey::{Survey, WatchedTopics},

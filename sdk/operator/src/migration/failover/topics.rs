@@ -10,12 +10,12 @@ use zms_core::{
     },
     migration::{Mode, Record, Versioned, failover::standby_of},
 };
-
-use crate::{
-    migration::node_cache::{Cached, NodeCache},
+use zms_sdk_client::{
     registry::port::{BoxFuture, Node, RegistryError, SharedRegistry},
     settings::{self, ReadError},
 };
+
+use crate::migration::node_cache::{Cached, NodeCache};
 
 /// A topic that has a standby or a running migration.
 #[derive(Clone)]

@@ -10,6 +10,7 @@ use zms_core::{
     text::escaped,
     zmsctl,
 };
+use zms_sdk_client::registry::port::RegistryError;
 
 use super::{Action, CHECK, Covered, Selection, links, obstacle};
 use crate::{
@@ -22,7 +23,6 @@ use crate::{
         preflight::DrainCache,
         scheduler::CONCURRENCY,
     },
-    registry::port::RegistryError,
 };
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

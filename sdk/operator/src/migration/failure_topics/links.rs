@@ -7,11 +7,11 @@ use std::{
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use zms_core::metadata::name::{GroupName, TopicName};
+use zms_sdk_client::registry::port::RegistryError;
 
 use crate::{
     admin::{Admin, AdminError, GroupLinks},
     migration::shared::Shared,
-    registry::port::RegistryError,
 };
 
 /// The number of a topic's groups that are read at a time.

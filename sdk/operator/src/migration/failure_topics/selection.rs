@@ -8,12 +8,12 @@ use zms_core::{
     migration::{Phase, Record},
     zmsctl,
 };
+use zms_sdk_client::registry::port::RegistryError;
 
 use super::{Covered, FailureTopic, Stage};
 use crate::{
     admin::{Admin, AdminError, Entry, GroupMeta, Link},
     migration::Migrator,
-    registry::port::RegistryError,
 };
 
 /// The retry and dead-letter topics of some parent topics.

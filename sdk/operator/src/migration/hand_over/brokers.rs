@@ -18,13 +18,13 @@ use zms_core::{
         hand_over::{Backlog, CopyState, PlainGroup},
     },
 };
-
-use super::discovery::{consumed_topics, is_internal_to};
-use crate::{
+use zms_sdk_client::{
     engine::{CommittedOffset, EngineError, inspect::BrokerGroup},
-    migration::{clusters::Clusters, queries::is_refusal},
     util::clock::unix_ms,
 };
+
+use super::discovery::{consumed_topics, is_internal_to};
+use crate::migration::{clusters::Clusters, queries::is_refusal};
 
 /// Kafka's default of `offsets.retention.minutes`.
 const OFFSET_RETENTION: Duration = Duration::from_hours(7 * 24);

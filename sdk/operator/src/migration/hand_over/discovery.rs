@@ -10,19 +10,19 @@ use zms_core::{
     },
     migration::registration::RegistrationData,
 };
-
-use super::store;
-use crate::{
+use zms_sdk_client::{
     engine::{
         EngineError,
         inspect::{BrokerGroup, BrokerMember, Committer},
     },
-    migration::{
-        groups::Binding,
-        inventory::{GroupScan, owners},
-        shared::Shared,
-    },
     registry::port::RegistryError,
+};
+
+use super::store;
+use crate::migration::{
+    groups::Binding,
+    inventory::{GroupScan, owners},
+    shared::Shared,
 };
 
 /// Kafka Streams names its internal topics `<application id>-<name><suffix>`, and its group after the id.

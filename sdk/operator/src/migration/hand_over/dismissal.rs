@@ -12,16 +12,14 @@ use zms_core::{
         hand_over::{PlainGroup, Progress},
     },
 };
+use zms_sdk_client::engine::inspect::{BrokerGroup, Committer};
 
 use super::{
     CONCURRENT_TOPICS,
     inquiry::{Inquiry, Tracked},
     store,
 };
-use crate::{
-    engine::inspect::{BrokerGroup, Committer},
-    migration::{MigrationError, inventory::SCAN_AGE, json, preflight::COMMIT_WINDOW, shared::Shared},
-};
+use crate::migration::{MigrationError, inventory::SCAN_AGE, json, preflight::COMMIT_WINDOW, shared::Shared};
 
 /// The state of a group on the cluster where it last ran, according to the brokers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

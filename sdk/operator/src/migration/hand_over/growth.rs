@@ -15,13 +15,13 @@ use zms_core::{
     migration::{Check, CheckStatus, Record, Versioned, hand_over::NewPartitions},
     zmsctl,
 };
-
-use super::{discovery::entry, inquiry::Inquiry, store};
-use crate::{
+use zms_sdk_client::{
     engine::{CommittedOffset, EngineError, FailureKind, inspect::Committer, migration::start_commits},
-    migration::{MigrationError, inventory::GroupScan},
     registry::port::RegistryError,
 };
+
+use super::{discovery::entry, inquiry::Inquiry, store};
+use crate::migration::{MigrationError, inventory::GroupScan};
 
 /// The name of the checks about the offsets on new partitions.
 pub const NEW_PARTITIONS: &str = "new-partitions";

@@ -16,17 +16,14 @@ use zms_core::{
         hand_over::{Copies, PlainGroup, Progress, Route},
     },
 };
+use zms_sdk_client::{engine::inspect::BrokerGroup, registry::port::RegistryError};
 
 use super::{
     brokers::TopicCopy,
     discovery::{consumed_topics, follows_entry},
     store,
 };
-use crate::{
-    engine::inspect::BrokerGroup,
-    migration::{MigrationError, groups::Binding, inventory::GroupScan, shared::Shared},
-    registry::port::RegistryError,
-};
+use crate::migration::{MigrationError, groups::Binding, inventory::GroupScan, shared::Shared};
 
 /// A reading of one topic's plain groups.
 #[derive(Clone)]

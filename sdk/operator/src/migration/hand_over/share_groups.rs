@@ -13,12 +13,10 @@ use zms_core::{
         hand_over::{PlainGroup, Route, ShareGroup},
     },
 };
+use zms_sdk_client::registry::port::RegistryError;
 
 use super::{CONCURRENT_REQUESTS, inquiry::Inquiry, store, update::until_written};
-use crate::{
-    migration::{MigrationError, inventory::GroupScan, shared::Shared},
-    registry::port::RegistryError,
-};
+use crate::migration::{MigrationError, inventory::GroupScan, shared::Shared};
 
 /// A share group that is up to date in memory.
 pub(in crate::migration) struct TrackedShare {

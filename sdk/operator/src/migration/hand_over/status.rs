@@ -8,18 +8,16 @@ use zms_core::{
     migration::hand_over::{Progress, Start, Uncertainty},
     zmsctl,
 };
+use zms_sdk_client::engine::inspect::{BrokerMember, ReadAccess};
 
 use super::{
     discovery::is_internal_to,
     inquiry::{Inquiry, Tracked},
     reason::Reason,
 };
-use crate::{
-    engine::inspect::{BrokerMember, ReadAccess},
-    migration::{
-        MigrationError, json,
-        text::{doctor, first_few, member_name, records},
-    },
+use crate::migration::{
+    MigrationError, json,
+    text::{doctor, first_few, member_name, records},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]

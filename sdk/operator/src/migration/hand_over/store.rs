@@ -10,11 +10,9 @@ use zms_core::{
         hand_over::{PlainGroup, Route, ShareGroup},
     },
 };
+use zms_sdk_client::registry::port::RegistryError;
 
-use crate::{
-    migration::{MigrationError, shared::Shared},
-    registry::port::RegistryError,
-};
+use crate::migration::{MigrationError, shared::Shared};
 
 /// A kind of group that has a node below the migration record.
 pub(super) trait Remembered: PartialEq + Sized {

@@ -10,17 +10,17 @@ use zms_core::{
     },
     text::escaped,
 };
+use zms_sdk_client::{
+    engine::{CommittedOffset, EngineError, FailureKind, migration::start_commits},
+    registry::port::RegistryError,
+};
 
 use super::{
     HandOver,
     inquiry::{Inquiry, Tracked},
     store,
 };
-use crate::{
-    engine::{CommittedOffset, EngineError, FailureKind, migration::start_commits},
-    migration::MigrationError,
-    registry::port::RegistryError,
-};
+use crate::migration::MigrationError;
 
 /// The age at which offsets are committed again, unless the brokers would drop them sooner.
 const RENEWAL_MS: u64 = 24 * 3600 * 1000;

@@ -5,9 +5,9 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures_util::future::join;
 use tokio::time::{Instant, sleep};
+use zms_sdk_client::engine::inspect::{BrokerGroup, Committer, GroupOffset};
 
 use super::context::Context;
-use crate::engine::inspect::{BrokerGroup, Committer, GroupOffset};
 
 /// Longer than the default `auto.commit.interval.ms`.
 pub(in crate::migration) const COMMIT_WINDOW: Duration = Duration::from_secs(6);

@@ -9,12 +9,10 @@ use zms_core::{
     text::plural,
     zmsctl,
 };
+use zms_sdk_client::engine::inspect::Committer;
 
 use super::context::Context;
-use crate::{
-    engine::inspect::Committer,
-    migration::{inventory::owners, text::unreadable},
-};
+use crate::migration::{inventory::owners, text::unreadable};
 
 pub(super) const NAME: &str = "backlog";
 

@@ -12,9 +12,10 @@ use zms_core::{
         TopicAccess,
     },
 };
+use zms_sdk_client::engine::inspect::ReadAccess;
 
 use super::context::Context;
-use crate::{engine::inspect::ReadAccess, migration::text::first_few};
+use crate::migration::text::first_few;
 
 pub(in crate::migration) const NAME: &str = "client-access";
 /// A group that only a wildcard ACL matches.

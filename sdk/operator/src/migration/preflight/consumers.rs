@@ -5,12 +5,10 @@ use std::time::Duration;
 use futures_util::future::{join, join_all};
 use tokio::time::{Instant, sleep};
 use zms_core::migration::{Cause, Check, Risk};
+use zms_sdk_client::engine::inspect::BrokerGroup;
 
 use super::{context::Context, members, share_groups};
-use crate::{
-    engine::inspect::BrokerGroup,
-    migration::text::{first_few, unreadable},
-};
+use crate::migration::text::{first_few, unreadable};
 
 pub(super) const NAME: &str = "consumers";
 pub(super) const CONSEQUENCE: &str = "would stay on the source and receive no new records, without any error";

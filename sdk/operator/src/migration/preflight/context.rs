@@ -9,22 +9,20 @@ use zms_core::{
         BrokerQuery, BrokerResponse, Check, Client, FenceKind, Mode, ObservedState, PartitionEnds, TopicFacts,
     },
 };
+use zms_sdk_client::engine::{
+    EngineError,
+    inspect::{Inspector, ReadAccess},
+};
 
 use super::{DrainCache, PlannedGroup, plain_groups};
-use crate::{
-    engine::{
-        EngineError,
-        inspect::{Inspector, ReadAccess},
-    },
-    migration::{
-        MigrationError,
-        clusters::Clusters,
-        hand_over::Tracked,
-        inventory::{GroupScan, SCAN_AGE},
-        options::MigrationOptions,
-        reader::Reader,
-        shared::Shared,
-    },
+use crate::migration::{
+    MigrationError,
+    clusters::Clusters,
+    hand_over::Tracked,
+    inventory::{GroupScan, SCAN_AGE},
+    options::MigrationOptions,
+    reader::Reader,
+    shared::Shared,
 };
 
 /// Records up to this age count as signs of a client that may still be running.

@@ -5,11 +5,11 @@ use zms_core::{
     metadata::{BrokerKind, name::GroupName, path},
     migration::{Cause, Check, Risk, failover::ClientReport, registration::RegistrationName},
 };
+use zms_sdk_client::engine::{Engines, FailureKind};
 
 use super::context::Context;
 use crate::{
     admin::membership::describe,
-    engine::{Engines, FailureKind},
     migration::{reader::Reader, text::first_few, write_fence::java_producers},
 };
 

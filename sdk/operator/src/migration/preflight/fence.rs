@@ -9,12 +9,10 @@ use zms_core::{
     },
     zmsctl,
 };
+use zms_sdk_client::engine::migration::BrokerVersion;
 
 use super::{context::Context, duration};
-use crate::{
-    engine::migration::BrokerVersion,
-    migration::{text::doctor, write_fence::java_producers},
-};
+use crate::migration::{text::doctor, write_fence::java_producers};
 
 const VERSIONS: &str = "broker-versions";
 const FENCE: &str = "write-fence";

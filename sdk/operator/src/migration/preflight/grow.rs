@@ -11,6 +11,7 @@ use zms_core::{
     migration::{Blocker, Check, Coordinator, MigrationPlan, Mode, ObservedState, PartitionResponse, Risk},
     text::plural,
 };
+use zms_sdk_client::engine::inspect::BrokerGroup;
 
 use super::{
     DrainCache, Preflight,
@@ -20,16 +21,13 @@ use super::{
     members, plan,
     producers::{self, Activity, NAME as PRODUCERS},
 };
-use crate::{
-    engine::inspect::BrokerGroup,
-    migration::{
-        grow::{GrowOptions, request_partitions},
-        hand_over::Inquiry,
-        inventory::GroupScan,
-        options::MigrationOptions,
-        shared::Shared,
-        text::{doctor, first_few, unreadable},
-    },
+use crate::migration::{
+    grow::{GrowOptions, request_partitions},
+    hand_over::Inquiry,
+    inventory::GroupScan,
+    options::MigrationOptions,
+    shared::Shared,
+    text::{doctor, first_few, unreadable},
 };
 
 const PARTITIONS: &str = "partitions";

@@ -12,14 +12,12 @@ use zms_core::{
     text::plural,
     zmsctl,
 };
+use zms_sdk_client::engine::inspect::ReadAccess;
 
 use super::{context::Context, rights::missing};
-use crate::{
-    engine::inspect::ReadAccess,
-    migration::{
-        copy::on_thread,
-        text::{doctor, records},
-    },
+use crate::migration::{
+    copy::on_thread,
+    text::{doctor, records},
 };
 
 const NAME: &str = "history";

@@ -5,11 +5,11 @@ use zms_core::{
     migration::{Cause, Check, FenceKind, Mode, registration::RegistrationName},
     zmsctl,
 };
+use zms_sdk_client::engine::{EngineError, GroupMember, inspect::ReadAccess};
 
 use super::context::Context;
 use crate::{
     admin::membership::{absent_consumers, describe},
-    engine::{EngineError, GroupMember, inspect::ReadAccess},
     migration::{
         text::{doctor, first_few},
         write_fence::java_producers,

@@ -14,20 +14,18 @@ use zms_core::{
     },
     migration::{Cause, Check, CheckStatus, JointMigration, Mode, Phase, Record, Remedy, Risk},
 };
+use zms_sdk_client::registry::port::RegistryError;
 
 use super::{DrainCache, Preflight, context::Context};
-use crate::{
-    migration::{
-        error::MigrationError,
-        groups::Binding,
-        hand_over::PlainLink,
-        inventory::SCAN_AGE,
-        migrator::Migrator,
-        options::{MigrationOptions, PreflightScope},
-        shared::Shared,
-        text::first_few,
-    },
-    registry::port::RegistryError,
+use crate::migration::{
+    error::MigrationError,
+    groups::Binding,
+    hand_over::PlainLink,
+    inventory::SCAN_AGE,
+    migrator::Migrator,
+    options::{MigrationOptions, PreflightScope},
+    shared::Shared,
+    text::first_few,
 };
 
 pub(super) const NAME: &str = "linked-topics";

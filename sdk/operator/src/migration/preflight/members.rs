@@ -8,19 +8,17 @@ use zms_core::{
     metadata::{name::GroupName, path},
     migration::{Cause, Check, Client, Risk, registration::RegistrationName},
 };
+use zms_sdk_client::engine::{
+    FailureKind,
+    inspect::{BrokerGroup, BrokerMember, Committer, GroupOffset},
+};
 
 use super::{
     activity::commits_advance,
     consumers::{CONSEQUENCE, JOIN, NAME, POLL_INTERVAL, stranded},
     context::Context,
 };
-use crate::{
-    engine::{
-        FailureKind,
-        inspect::{BrokerGroup, BrokerMember, Committer, GroupOffset},
-    },
-    migration::text::{first_few, member_name, unreadable},
-};
+use crate::migration::text::{first_few, member_name, unreadable};
 
 /// Longer than the default `session.timeout.ms`, after which the brokers remove a member that was killed.
 pub(super) const SESSION_EXPIRY: Duration = Duration::from_secs(50);

@@ -3,12 +3,10 @@
 
 use futures_util::future::join_all;
 use zms_core::migration::{Check, Risk};
+use zms_sdk_client::engine::inspect::BrokerGroup;
 
 use super::{context::Context, plain_groups::unreadable_nodes};
-use crate::{
-    engine::inspect::BrokerGroup,
-    migration::hand_over::{Inquiry, NEW_PARTITIONS},
-};
+use crate::migration::hand_over::{Inquiry, NEW_PARTITIONS};
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let scan = context.source_groups().await;

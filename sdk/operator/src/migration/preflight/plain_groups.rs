@@ -6,6 +6,7 @@ use zms_core::{
     migration::{Cause, Check, Risk},
     zmsctl,
 };
+use zms_sdk_client::engine::inspect::BrokerMember;
 
 use super::{
     activity::runs_without_members,
@@ -15,14 +16,11 @@ use super::{
     groups::PlannedGroup,
     linked, members,
 };
-use crate::{
-    engine::inspect::BrokerMember,
-    migration::{
-        MigrationError,
-        hand_over::{CHECK, Inquiry, Tracked, is_internal_to, is_return, other_topics, store},
-        options::PreflightScope,
-        text::{first_few, records, unreadable},
-    },
+use crate::migration::{
+    MigrationError,
+    hand_over::{CHECK, Inquiry, Tracked, is_internal_to, is_return, other_topics, store},
+    options::PreflightScope,
+    text::{first_few, records, unreadable},
 };
 
 /// Returns the topic's plain groups, including the dismissed ones.

@@ -7,14 +7,12 @@ use zms_core::{
     migration::{Blocker, BrokerQuery, Cause, Check, CheckStatus, FenceKind, FenceQuery, Mode},
     zmsctl,
 };
+use zms_sdk_client::engine::{EngineError, FailureKind};
 
 use super::{Preflight, context::Context, engines, replicas, rights};
-use crate::{
-    engine::{EngineError, FailureKind},
-    migration::{
-        options::PreflightScope,
-        text::{doctor, unreadable},
-    },
+use crate::migration::{
+    options::PreflightScope,
+    text::{doctor, unreadable},
 };
 
 pub(in crate::migration) const NAME: &str = "reads";

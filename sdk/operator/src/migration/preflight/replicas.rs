@@ -4,12 +4,10 @@ use zms_core::{
     metadata::name::ClusterName,
     migration::{Cause, Check, Risk},
 };
+use zms_sdk_client::engine::inspect::Replicas;
 
 use super::context::Context;
-use crate::{
-    engine::inspect::Replicas,
-    migration::text::{first_few, unreadable},
-};
+use crate::migration::text::{first_few, unreadable};
 
 pub(super) const NAME: &str = "replicas";
 

@@ -5,14 +5,12 @@ use zms_core::{
     metadata::name::{ClusterName, GroupName},
     migration::{BrokerQuery, BrokerResponse, Cause, Check, Commit},
 };
+use zms_sdk_client::engine::{FailureKind, inspect::ReadAccess};
 
 use super::context::Context;
-use crate::{
-    engine::{FailureKind, inspect::ReadAccess},
-    migration::{
-        options::PreflightScope,
-        text::{doctor, unreadable},
-    },
+use crate::migration::{
+    options::PreflightScope,
+    text::{doctor, unreadable},
 };
 
 pub(super) const NAME: &str = "rights";

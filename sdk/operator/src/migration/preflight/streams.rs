@@ -8,12 +8,10 @@ use zms_core::{
     migration::{Check, Risk},
     zmsctl,
 };
+use zms_sdk_client::engine::{EngineError, inspect::BrokerGroup};
 
 use super::{consumers::POLL_INTERVAL, context::Context, linked::NAME, members::SESSION_EXPIRY};
-use crate::{
-    engine::{EngineError, inspect::BrokerGroup},
-    migration::hand_over::{CHECK, Inquiry, TopicCopy, consumed_topics, is_internal_to, store},
-};
+use crate::migration::hand_over::{CHECK, Inquiry, TopicCopy, consumed_topics, is_internal_to, store};
 
 pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let Context { shared, topic, .. } = *context;

@@ -6,12 +6,10 @@ use zms_core::{
     metadata::name::ClusterName,
     migration::{Cause, Check, PartitionEnds, Risk},
 };
+use zms_sdk_client::engine::FailureKind;
 
 use super::context::Context;
-use crate::{
-    engine::FailureKind,
-    migration::text::{doctor, first_few, unreadable},
-};
+use crate::migration::text::{doctor, first_few, unreadable};
 
 const NAME: &str = "transactions";
 /// The sample of the log that is searched for transaction markers.

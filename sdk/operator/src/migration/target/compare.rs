@@ -6,6 +6,7 @@ use zms_core::{
     metadata::name::ClusterName,
     migration::{Cause, Check, Risk},
 };
+use zms_sdk_client::engine::{NewTopic, migration::TopicConfig};
 
 use super::{
     MIN_IN_SYNC, REPLICATION, SETTINGS, TopicSettings, cleans_up_by,
@@ -16,7 +17,6 @@ use super::{
     },
     number,
 };
-use crate::engine::{NewTopic, migration::TopicConfig};
 
 /// Kafka's old and current defaults of `max.message.bytes`.
 const DEFAULT_MESSAGE_LIMITS: RangeInclusive<i64> = 1_000_012..=1_048_588;

@@ -1,7 +1,8 @@
 //! The settings that a new topic inherits from a cluster's brokers.
 
+use zms_sdk_client::engine::{BrokerSettings, EngineError};
+
 use super::{MinInSyncRule, TopicSettings, number};
-use crate::engine::{BrokerSettings, EngineError};
 
 /// Topic settings that affect clients or durability, each with the broker setting that provides its default.
 const SYNONYMS: [(&str, &str); 15] = [

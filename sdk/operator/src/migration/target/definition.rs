@@ -1,9 +1,9 @@
 //! Derives the settings of a new target topic from the source.
 
 use zms_core::{metadata::name::ClusterName, migration::Check};
+use zms_sdk_client::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 use super::{MIN_IN_SYNC, SETTINGS, TOPIC, TopicSettings, cleans_up_by, number};
-use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 /// Settings that keep their effective value even if the source inherits it. The target must accept them.
 pub(super) const PRESERVED: [&str; 6] = [

@@ -22,6 +22,7 @@ use zms_core::{
     text::escaped,
     zmsctl,
 };
+use zms_sdk_client::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 use self::{compare::Comparison, defaults::TopicDefaults, definition::Definition};
 pub(super) use self::{
@@ -33,7 +34,6 @@ pub use self::{
     definition::CLUSTER_BOUND,
 };
 use super::{clusters::Clusters, error::MigrationError, options::MigrationOptions, text::doctor};
-use crate::engine::{EngineError, FailureKind, NewTopic, migration::TopicConfig};
 
 pub(super) const TOPIC: &str = "target-topic";
 const REPLICATION: &str = "target-replication";

@@ -1,7 +1,7 @@
 use zms_core::migration::Risk;
+use zms_sdk_client::engine::BrokerSettings;
 
 use super::*;
-use crate::engine::BrokerSettings;
 
 fn settings(text: &str) -> TopicSettings {
     text.split_whitespace()

@@ -3,12 +3,12 @@
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use zms_core::migration::TopicAccess;
-
-use super::{brokers::Cluster, *};
-use crate::engine::{
+use zms_sdk_client::engine::{
     BrokerSettings, Capabilities, ClusterAdmin, CommittedOffset, EngineError, FailureKind, GroupDescription,
     GroupMember, LogRange, NewTopic, TopicInfo,
 };
+
+use super::{brokers::Cluster, *};
 
 type Response<T> = Result<T, EngineError>;
 

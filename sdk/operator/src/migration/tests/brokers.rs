@@ -13,13 +13,7 @@ use zms_core::{
         TopicAccess, TopicFacts, WriteFence, WriteState,
     },
 };
-
-use super::{
-    admin::no_response,
-    failing::{FailingCopier, Fault},
-    *,
-};
-use crate::{
+use zms_sdk_client::{
     engine::{
         ClusterAdmin, EngineError, NewTopic, OpenError,
         inspect::Inspector,
@@ -29,6 +23,12 @@ use crate::{
         topic_admin::TopicAdmin,
     },
     registry::port::SharedRegistry,
+};
+
+use super::{
+    admin::no_response,
+    failing::{FailingCopier, Fault},
+    *,
 };
 
 /// All clusters of a test. Clones share them.

@@ -3,12 +3,12 @@
 use std::fmt;
 
 use zms_core::migration::BrokerAction;
-
-use super::*;
-use crate::engine::{
+use zms_sdk_client::engine::{
     EngineError, FailureKind,
     migration::{CopyError, CopyOffsets, HistoryCopier},
 };
+
+use super::*;
 
 #[derive(Clone, Copy)]
 pub(super) enum Request<'a> {

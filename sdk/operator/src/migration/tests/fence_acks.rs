@@ -7,12 +7,10 @@ use zms_core::migration::{
     Ack, AckPhase, Record,
     registration::{RegistrationData, Role},
 };
+use zms_sdk_client::registry::port::ChangeListener;
 
 use super::{recovery::await_progress, *};
-use crate::{
-    migration::{groups::Groups, reader::Reader, wake::ChangeSignal},
-    registry::port::ChangeListener,
-};
+use crate::migration::{groups::Groups, reader::Reader, wake::ChangeSignal};
 
 const PRODUCER: &str = "/zms/topic/orders/p1";
 const DELAY: Duration = Duration::from_millis(30);

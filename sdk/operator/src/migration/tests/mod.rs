@@ -27,15 +27,7 @@ use zms_core::{
     },
     migration::BrokerQuery,
 };
-
-use self::{
-    brokers::{Brokers, Topic},
-    clients::{gated_producer, member, producer},
-    failing::Request,
-};
-use super::*;
-use crate::{
-    admin::{Admin, Format},
+use zms_sdk_client::{
     engine::{Engines, FailureKind},
     registry::{
         MemoryRegistry,
@@ -44,6 +36,14 @@ use crate::{
     },
     util::wait::eventually_async,
 };
+
+use self::{
+    brokers::{Brokers, Topic},
+    clients::{gated_producer, member, producer},
+    failing::Request,
+};
+use super::*;
+use crate::admin::{Admin, Format};
 
 /// The limit of every wait, on the paused clock. It is longer than any migration in these tests.
 const WAIT_LIMIT: Duration = Duration::from_secs(3600);

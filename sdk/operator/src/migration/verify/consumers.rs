@@ -16,6 +16,7 @@ use zms_core::{
     },
     text::plural,
 };
+use zms_sdk_client::engine::{EngineError, FailureKind, GroupMember};
 
 use super::Migration;
 use crate::{
@@ -23,7 +24,6 @@ use crate::{
         absent_consumers,
         membership::{describe, java_address},
     },
-    engine::{EngineError, FailureKind, GroupMember},
     migration::text::{ReadError, doctor, member_name},
 };
 

@@ -28,6 +28,7 @@ use zms_core::{
     },
     zmsctl,
 };
+use zms_sdk_client::registry::port::RegistryError;
 
 pub(super) use self::{observer::ConsumerObserver, writes::accepts_writes};
 use super::{
@@ -40,7 +41,6 @@ use super::{
     report::{MigrationOutcome, MigrationReport},
     shared::Shared,
 };
-use crate::registry::port::RegistryError;
 
 /// Longer than Kafka's default session timeout, after which the brokers drop a crashed consumer.
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -6,15 +6,13 @@ use zms_core::{
     migration::{AclGrant, AclOperation, BrokerQuery, BrokerResponse, Check, Risk, TopicAccess, WriteState},
     zmsctl,
 };
+use zms_sdk_client::engine::EngineError;
 
 use super::Migration;
-use crate::{
-    engine::EngineError,
-    migration::{
-        clusters::Clusters,
-        target::{MinInSyncRule, min_in_sync},
-        text::first_few,
-    },
+use crate::migration::{
+    clusters::Clusters,
+    target::{MinInSyncRule, min_in_sync},
+    text::first_few,
 };
 
 const WRITES: &str = "target-writes";

@@ -5,7 +5,8 @@ use std::num::NonZeroU16;
 use clap::{ArgGroup, ArgMatches, Args, Command, FromArgMatches, parser::ValueSource};
 use glob::Pattern;
 use zms_core::metadata::PoolSettings;
-use zms_sdk::{ClusterName, TopicName, migration::MigrationOptions};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::MigrationOptions;
 
 use crate::{
     context::Context,

@@ -7,8 +7,8 @@ mod report;
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::AdminError,
     migration::{
         Blocker, Check, ClusterDrain, DrainOptions, MigrationError, Migrator, TopicDrain, TopicState,

@@ -2,10 +2,8 @@
 
 use serde_json::{Value, json};
 use zms_core::{command::quoted, zmsctl};
-use zms_sdk::{
-    ClusterName, TopicName,
-    migration::{Check, MigrationPlan, Preflight, Remedy, Risk, TopicPlan},
-};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::migration::{Check, MigrationPlan, Preflight, Remedy, Risk, TopicPlan};
 
 use super::{Choices, Drain, describe_loads, report::unregistered};
 use crate::{

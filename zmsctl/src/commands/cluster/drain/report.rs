@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Value, json};
 use zms_core::zmsctl;
-use zms_sdk::{
-    TopicName,
+use zms_sdk_client::TopicName;
+use zms_sdk_operator::{
     admin::AdminError,
     migration::{DrainProgress, Inventory, MigrationOutcome, Mode, Preflight, TopicState},
 };
@@ -126,7 +126,7 @@ impl Drain<'_> {
             topics_in_place(moved + earlier, counts.all + earlier, &format!("on {}", self.destination()));
         let value = json!({
             "from": from.as_str(),
-            "to": self.choices.to.as_ref().map(zms_sdk::ClusterName::as_str),
+            "to": self.choices.to.as_ref().map(zms_sdk_client::ClusterName::as_str),
             "toPool": self.choices.to_pool,
             "moved": moved,
             "unverified": counts.unverified,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
-use zms_sdk::admin::{Admin, EntryName};
+use zms_sdk_operator::admin::{Admin, EntryName};
 
 use crate::{
     context::Context,

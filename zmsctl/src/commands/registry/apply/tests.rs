@@ -7,7 +7,7 @@ use std::{
 
 use clap::Parser;
 use serde_json::{Value, json};
-use zms_sdk::{spi::Registry, testing::MemoryRegistry};
+use zms_sdk_client::registry::{MemoryRegistry, port::Registry};
 
 use super::{Plan, RegistryFile};
 use crate::{

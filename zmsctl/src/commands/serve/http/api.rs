@@ -8,7 +8,7 @@ use std::{
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk_client::{GroupName, TopicName};
 
 use super::table::{Query, Row};
 use crate::{

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, fmt::Write as _};
 
 use serde_json::Value;
-use zms_sdk::migration::hand_over::HandOver;
+use zms_sdk_operator::migration::hand_over::HandOver;
 
 use crate::ops::{
     backlog::failures::Unhandled,
@@ -253,8 +253,8 @@ mod tests {
     use std::{sync::Arc, time::Duration};
 
     use zms_integration_tests::documents::assert_current;
-    use zms_sdk::migration::{ControllerStatus, FailoverState};
-    use zms_sdk::{spi::Registry, testing::MemoryRegistry};
+    use zms_sdk_client::registry::{MemoryRegistry, port::Registry};
+    use zms_sdk_operator::migration::{ControllerStatus, FailoverState};
 
     use super::*;
     use crate::ops::{
@@ -324,7 +324,7 @@ mod tests {
     }
 
     fn ready_group() -> HandOver {
-        use zms_sdk::migration::hand_over::{Reason, Restart, State};
+        use zms_sdk_operator::migration::hand_over::{Reason, Restart, State};
         let cluster = "b".parse().unwrap();
         HandOver {
             topic: "orders".parse().unwrap(),

@@ -3,10 +3,10 @@
 use std::{collections::BTreeMap, ops::Range, str::FromStr, time::Duration};
 
 use tokio::sync::mpsc;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, GroupName, TopicName,
     consumer::ConsumeFrom,
-    spi::{EngineError, LogRange},
+    engine::{EngineError, LogRange},
 };
 
 use crate::{

@@ -5,7 +5,7 @@ mod excerpt;
 use std::time::Duration;
 
 use clap::Args;
-use zms_sdk::{TopicName, consumer::ConsumeFrom};
+use zms_sdk_client::{TopicName, consumer::ConsumeFrom};
 
 use self::excerpt::{Excerpt, Location};
 use crate::{

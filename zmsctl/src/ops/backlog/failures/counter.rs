@@ -6,10 +6,8 @@ use futures_util::{
     future::join,
     stream::{self, StreamExt},
 };
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{GroupLinks, GroupMeta},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{GroupLinks, GroupMeta};
 
 use super::{
     Unhandled,

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use zms_sdk::{ClusterName, GroupName, TopicName, spi::Record};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, engine::Record};
 
 use super::{
     figure::Figure,

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use zms_core::migration::Record;
-use zms_sdk::{ClusterName, TopicName, admin::AdminError};
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::admin::AdminError;
 
 use crate::{context::Context, error::CommandError, ops::backlog::stranded::clusters_of};
 

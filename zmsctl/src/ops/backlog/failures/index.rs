@@ -6,9 +6,9 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_sdk::{
+use zms_sdk_client::{
     GroupName,
-    spi::{LogRange, Record},
+    engine::{LogRange, Record},
 };
 
 use super::{

@@ -1,7 +1,7 @@
 //! The keys that a group's row has on the command line and on the web page.
 
 use serde_json::{Value, json};
-use zms_sdk::TopicName;
+use zms_sdk_client::TopicName;
 
 use super::Unhandled;
 

@@ -3,7 +3,7 @@
 use std::{fmt, str::FromStr};
 
 use serde_json::{Value, json};
-use zms_sdk::{ClusterName, Message, TopicName, spi::Record};
+use zms_sdk_client::{ClusterName, Message, TopicName, engine::Record};
 
 /// The prefix of the headers that the SDK adds to a dead letter.
 pub(crate) const PREFIX: &str = "__zms.dlq.";
@@ -123,7 +123,8 @@ pub(crate) fn message_of(record: &Record<'_>, keeps: impl Fn(&str) -> bool) -> M
 
 #[cfg(test)]
 mod tests {
-    use zms_sdk::spi::{Load, RecordsBuilder};
+    use zms_core::consumer::backpressure::Load;
+    use zms_sdk_client::engine::RecordsBuilder;
 
     use super::*;
 

@@ -5,13 +5,15 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_sdk::{
+use zms_core::metadata::ClusterSpec;
+use zms_sdk_client::{
     GroupName, TopicName,
-    producer::FailureKind,
-    spi::{
-        AssignmentListener, ClusterAdmin, ClusterSpec, ConsumerClient, ConsumerControl, ConsumerSpec, Engine,
-        EngineError, Engines, LogRange, Membership, Record, SharedRegistry, Start,
+    engine::{
+        AssignmentListener, ClusterAdmin, ConsumerClient, ConsumerControl, ConsumerSpec, Engine, EngineError,
+        Engines, LogRange, Membership, Record, Start,
     },
+    producer::FailureKind,
+    registry::port::SharedRegistry,
 };
 
 use crate::error::CommandError;

@@ -21,10 +21,8 @@ pub(crate) mod progress;
 mod retries;
 pub(crate) mod survey;
 
-use zms_sdk::{
-    GroupName, TopicName,
-    admin::{Entry, GroupMeta},
-};
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::admin::{Entry, GroupMeta};
 
 pub(crate) use self::dead_letters::letters_in_copy;
 pub(crate) use self::{counter::Counter, figure::Figure, retries::Retries};

@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use serde::{Deserialize, Serialize};
-use zms_sdk::{
+use zms_sdk_client::{
     GroupName, TopicName,
-    admin::AdminError,
-    spi::{RegistryError, SharedRegistry},
+    registry::port::{RegistryError, SharedRegistry},
 };
+use zms_sdk_operator::admin::AdminError;
 
 use super::letter::LetterId;
 use crate::{error::CommandError, exit::Exit, time::now_ms};
@@ -213,7 +213,7 @@ async fn read_page(
 
 #[cfg(test)]
 mod tests {
-    use zms_sdk::{spi::Registry, testing::MemoryRegistry};
+    use zms_sdk_client::registry::{MemoryRegistry, port::Registry};
 
     use super::*;
 

@@ -10,11 +10,11 @@ use zms_core::{
     metadata::path,
     migration::CutoverOffsets,
 };
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, GroupName, TopicName,
-    admin::{AdminError, GroupMeta, Link},
-    spi::{LogRange, Record},
+    engine::{LogRange, Record},
 };
+use zms_sdk_operator::admin::{AdminError, GroupMeta, Link};
 
 use super::{
     figure::Figure,

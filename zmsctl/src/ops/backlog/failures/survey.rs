@@ -7,12 +7,13 @@ use std::{
 };
 
 use futures_util::future::join_all;
-use zms_sdk::{
+use zms_core::metadata::ClusterSpec;
+use zms_sdk_client::{
     ClusterName, TopicName,
-    admin::ClusterMeta,
+    engine::{ClusterAdmin, EngineError, LogRange},
     producer::FailureKind,
-    spi::{ClusterAdmin, ClusterSpec, EngineError, LogRange},
 };
+use zms_sdk_operator::admin::ClusterMeta;
 
 use super::{hosts::Hosts, log_reader::ClusterLog};
 use crate::{

@@ -6,7 +6,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use zms_sdk::{GroupName, spi::LogRange};
+use zms_sdk_client::{GroupName, engine::LogRange};
 
 use super::Part;
 use crate::{

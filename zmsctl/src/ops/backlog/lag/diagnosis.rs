@@ -8,7 +8,8 @@ use zms_core::{
     migration::failover::ClientReport,
     zmsctl,
 };
-use zms_sdk::{GroupName, admin::LiveClient};
+use zms_sdk_client::GroupName;
+use zms_sdk_operator::admin::LiveClient;
 
 use super::{Part, TopicLag, ages::Oldest};
 use crate::{

@@ -7,7 +7,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use zms_sdk::{ClusterName, TopicName, spi::ClusterAdmin};
+use zms_sdk_client::{ClusterName, TopicName, engine::ClusterAdmin};
 
 use super::Part;
 

@@ -7,9 +7,9 @@ use std::{
 
 use serde_json::{Value, json};
 use zms_core::consumer::start_offset::unread_offsets;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    spi::{GroupMember, LogRange},
+    engine::{GroupMember, LogRange},
 };
 
 use super::{Bound, Lag, Start};

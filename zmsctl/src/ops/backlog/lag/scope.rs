@@ -6,11 +6,8 @@ use zms_core::{
     metadata::path,
     migration::{CutoverOffsets, GroupRecord, GroupState, Phase, Record},
 };
-use zms_sdk::{
-    ClusterName, GroupName,
-    admin::{Admin, AdminError, GroupMeta, MetaError},
-    consumer::ConsumeFrom,
-};
+use zms_sdk_client::{ClusterName, GroupName, consumer::ConsumeFrom};
+use zms_sdk_operator::admin::{Admin, AdminError, GroupMeta, MetaError};
 
 use crate::{
     error::CommandError,

@@ -6,11 +6,8 @@ use zms_core::{
     metadata::path,
     migration::{GroupRecord, GroupState, History, Record},
 };
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{AdminError, GroupMeta},
-    consumer::ConsumeFrom,
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, consumer::ConsumeFrom};
+use zms_sdk_operator::admin::{AdminError, GroupMeta};
 
 use crate::{context::Context, error::CommandError};
 

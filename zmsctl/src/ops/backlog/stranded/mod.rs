@@ -11,12 +11,12 @@ use std::{
 
 use futures_util::{StreamExt, future::join_all, stream};
 use zms_core::{consumer::start_offset::unread_offsets, zmsctl};
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, GroupName,
-    admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta},
+    engine::{ClusterAdmin, EngineError, LogRange},
     producer::FailureKind,
-    spi::{ClusterAdmin, EngineError, LogRange},
 };
+use zms_sdk_operator::admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta};
 
 use self::migrated::{MigratedEnds, read_migrated_ends};
 use crate::{

@@ -8,11 +8,11 @@ use zms_core::{
     stats::statistics,
     zmsctl,
 };
-use zms_sdk::{
+use zms_sdk_client::{
     GroupName, TopicName,
-    admin::{Format, GroupMeta},
-    spi::{BrokerGroup, Committer, Listing},
+    engine::inspect::{BrokerGroup, Committer, Listing},
 };
+use zms_sdk_operator::admin::{Format, GroupMeta};
 
 use super::{
     Import, left_out,

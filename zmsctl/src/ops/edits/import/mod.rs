@@ -5,8 +5,8 @@ pub(crate) mod report;
 mod topics;
 
 use glob::Pattern;
-use zms_sdk::{
-    ClusterName,
+use zms_sdk_client::ClusterName;
+use zms_sdk_operator::{
     admin::{Admin, AdminError, Format},
     migration::Migrator,
 };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use zms_sdk::ClusterName;
+use zms_sdk_client::ClusterName;
 
 use crate::{error::CommandError, ops::problem::Problem};
 

@@ -2,7 +2,8 @@
 
 use futures_util::{StreamExt, stream};
 use zms_core::{migration::CopyNote, stats::statistics};
-use zms_sdk::{TopicName, admin::TopicMeta, spi::Listing};
+use zms_sdk_client::{TopicName, engine::inspect::Listing};
+use zms_sdk_operator::admin::TopicMeta;
 
 use super::{
     Import, left_out,

@@ -7,7 +7,8 @@ use std::{
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use zms_core::migration::HistoryCopy;
-use zms_sdk::{ClusterName, GroupName, TopicName, admin::Admin, spi::BrokerGroup};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, engine::inspect::BrokerGroup};
+use zms_sdk_operator::admin::Admin;
 
 use crate::{
     context::{Context, run_blocking},

@@ -4,7 +4,7 @@ use std::collections::{HashSet, VecDeque};
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use zms_sdk::{ClusterName, GroupName, TopicName};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
 
 use super::{reader::LetterReader, source::Search};
 use crate::{

@@ -6,7 +6,8 @@ use std::{
 };
 
 use tokio::sync::oneshot;
-use zms_sdk::{Producer, Receipt, SendError, TopicName, Zms, admin::BrokerKind, producer::SendOutcome};
+use zms_sdk_client::{Producer, Receipt, SendError, TopicName, Zms, producer::SendOutcome};
+use zms_sdk_operator::admin::BrokerKind;
 
 use super::{reader::LetterReader, source::Source};
 use crate::{

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use zms_sdk::TopicName;
+use zms_sdk_client::TopicName;
 
 use super::{reader::LetterReader, source::Source};
 use crate::{

@@ -4,11 +4,8 @@
 use std::sync::Arc;
 
 use zms_core::command::quoted;
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, Link},
-    spi::SharedRegistry,
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, registry::port::SharedRegistry};
+use zms_sdk_operator::admin::{Admin, AdminError, Link};
 
 use crate::{
     context::Context,

@@ -7,11 +7,11 @@ use zms_core::{
     migration::{ConfigFence, is_fence_config},
     zmsctl,
 };
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, GroupName, TopicName,
-    admin::Admin,
-    spi::{LogRange, TopicConfig},
+    engine::{LogRange, migration::TopicConfig},
 };
+use zms_sdk_operator::admin::Admin;
 
 use super::Role;
 use crate::{

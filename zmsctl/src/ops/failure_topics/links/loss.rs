@@ -1,7 +1,8 @@
 //! States which unhandled messages an edit of the registry would leave unattended.
 
 use zms_core::consumer::retry_topic;
-use zms_sdk::{ClusterName, GroupName, TopicName, admin::GroupMeta};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::GroupMeta;
 
 use super::{LinkChoice, Role};
 use crate::{

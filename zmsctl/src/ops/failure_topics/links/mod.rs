@@ -7,7 +7,8 @@ pub(crate) mod setup;
 use std::fmt;
 
 use zms_core::{consumer::retry_topic, zmsctl};
-use zms_sdk::{GroupName, TopicName, admin::GroupMeta};
+use zms_sdk_client::{GroupName, TopicName};
+use zms_sdk_operator::admin::GroupMeta;
 
 /// The purpose of a linked topic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

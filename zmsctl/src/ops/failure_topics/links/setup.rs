@@ -10,12 +10,8 @@ use zms_core::{
     migration::{ConfigFence, failover::standby_of},
     zmsctl,
 };
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{AdminError, GroupMeta, Safety, TopicMeta},
-    producer,
-    spi::NewTopic,
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, engine::NewTopic, producer};
+use zms_sdk_operator::admin::{AdminError, GroupMeta, Safety, TopicMeta};
 
 use super::{
     Role,

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 use zms_core::zmsctl;
-use zms_sdk::{GroupName, admin::AdminError};
+use zms_sdk_client::GroupName;
+use zms_sdk_operator::admin::AdminError;
 
 use super::{
     rule::{Metric, Rule, Value},

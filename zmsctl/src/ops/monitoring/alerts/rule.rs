@@ -2,7 +2,7 @@
 
 use std::{fmt, str::FromStr, time::Duration};
 
-use zms_sdk::{ClusterName, GroupName, TopicName};
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
 
 use crate::{ops::backlog::target::Kind, pattern::has_wildcard, text::sanitize, time::parse_duration};
 

@@ -2,10 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use zms_sdk::{
-    GroupName,
-    admin::{Admin, AdminError},
-};
+use zms_sdk_client::GroupName;
+use zms_sdk_operator::admin::{Admin, AdminError};
 
 use super::{
     loads::Loads,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::{sync::Semaphore, task::AbortHandle};
-use zms_sdk::admin::{Admin, AdminError};
+use zms_sdk_operator::admin::{Admin, AdminError};
 
 use super::rule::{Metric, Rule};
 use crate::{ops::backlog::target::Kind, pattern};

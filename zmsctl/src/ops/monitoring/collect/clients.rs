@@ -1,6 +1,6 @@
 //! Lists the registered clients of the topics and groups in the last traffic sample.
 
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk_client::{GroupName, TopicName};
 
 use super::{Collectors, Schedule};
 use crate::{

@@ -1,6 +1,6 @@
 //! Takes the state of every cluster from the controller's probes, so that samples can leave out one that is down.
 
-use zms_sdk::migration::{self, ClusterStatus, ControllerStatus};
+use zms_sdk_operator::migration::{self, ClusterStatus, ControllerStatus};
 
 use super::{Collectors, Schedule};
 use crate::{

@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::time::sleep;
-use zms_sdk::migration::ControllerStatus;
+use zms_sdk_operator::migration::ControllerStatus;
 
 use super::Collectors;
 use crate::ops::monitoring::store::{Controller, FailoverRow};

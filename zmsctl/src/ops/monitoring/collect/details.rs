@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde_json::{Value, json};
-use zms_sdk::GroupName;
+use zms_sdk_client::GroupName;
 
 use super::{Collectors, Schedule};
 use crate::{

@@ -8,8 +8,8 @@ use futures_util::{StreamExt, future::join_all, stream};
 use serde_json::{Value, json};
 use tokio::{sync::OnceCell, time::sleep};
 use zms_core::{metadata::path, migration::MigrationRecord, zmsctl};
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::AdminError,
     migration::{
         MigrationProgress, Migrator,

@@ -25,7 +25,8 @@ use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
 };
-use zms_sdk::{admin::Admin, migration::ControllerStatus, spi::SharedRegistry};
+use zms_sdk_client::registry::port::SharedRegistry;
+use zms_sdk_operator::{admin::Admin, migration::ControllerStatus};
 
 use super::store::{Source, Store};
 use crate::{
@@ -196,7 +197,7 @@ async fn catch_panic<T>(work: impl Future<Output = Result<T, CommandError>>) -> 
 
 #[cfg(test)]
 mod tests {
-    use zms_sdk::testing::MemoryRegistry;
+    use zms_sdk_client::registry::MemoryRegistry;
 
     use super::*;
     use crate::context::Output;

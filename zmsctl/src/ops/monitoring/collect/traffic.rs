@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::time::sleep;
-use zms_sdk::ClusterName;
+use zms_sdk_client::ClusterName;
 
 use super::{Collectors, Schedule, catch_panic};
 use crate::{

@@ -2,7 +2,8 @@
 
 use tokio::sync::watch;
 use zms_core::verify::read_stamp;
-use zms_sdk::{Delivery, admin::Admin};
+use zms_sdk_client::Delivery;
+use zms_sdk_operator::admin::Admin;
 
 use super::Probes;
 use crate::{

@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 use zms_core::consumer::start_offset::unread_offsets;
-use zms_sdk::{ClusterName, Subscription, admin::Admin, spi::ClusterAdmin};
+use zms_sdk_client::{ClusterName, Subscription, engine::ClusterAdmin};
+use zms_sdk_operator::admin::Admin;
 
 use super::{POLL_INTERVAL, Probes, RunState, tracker::ConsumedOffsets};
 use crate::{context::run_blocking, error::CommandError, ops::brokers::endpoint::Endpoint};
@@ -60,7 +61,8 @@ impl<'a> LossCheck<'a> {
         let client = self.client(cluster).await?;
         let (group, topic, timeout) = (self.probes.group.clone(), self.probes.topic.clone(), self.timeout);
         run_blocking(move || {
-            let unavailable = |error: zms_sdk::spi::EngineError| CommandError::Unavailable(error.to_string());
+            let unavailable =
+                |error: zms_sdk_client::engine::EngineError| CommandError::Unavailable(error.to_string());
             let committed = client.committed(&group, &topic, timeout).map_err(unavailable)?;
             let mut consumed: ConsumedOffsets =
                 committed.into_iter().map(|at| (at.partition, at.offset)).collect();

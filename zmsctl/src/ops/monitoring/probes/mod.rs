@@ -16,12 +16,11 @@ use zms_core::{
     verify::{Position, stamp},
     zmsctl,
 };
-use zms_sdk::{
+use zms_sdk_client::{
     Delivery, GroupName, Message, Outcome, Producer, Receipt, RetryPolicy, SendError, Subscription,
-    TopicName, Zms,
-    admin::{Admin, GroupMeta},
-    producer::SendOutcome,
+    TopicName, Zms, producer::SendOutcome,
 };
+use zms_sdk_operator::admin::{Admin, GroupMeta};
 
 use self::{
     guard::CommitGuard,

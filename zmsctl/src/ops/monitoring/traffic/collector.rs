@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures_util::stream::{self, StreamExt};
-use zms_sdk::{GroupName, TopicName};
+use zms_sdk_client::{GroupName, TopicName};
 
 use crate::{
     error::CommandError,

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 use zms_core::stats::statistics::CLIENT_HEADER;
-use zms_sdk::Delivery;
+use zms_sdk_client::Delivery;
 
 use super::{StatsAggregator, aggregator::CLIENT_TIMEOUT};
 use crate::ops::backlog::target::Kind;

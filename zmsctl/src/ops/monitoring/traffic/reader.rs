@@ -4,12 +4,12 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 use zms_core::{stats::statistics, zmsctl};
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, Delivery, Outcome, Subscription, TopicName, Zms,
-    admin::{Admin, AdminError},
     consumer::ConsumeFrom,
     status::{Cause, Health},
 };
+use zms_sdk_operator::admin::{Admin, AdminError};
 
 use super::{
     ClientStats,

@@ -4,11 +4,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use zms_core::metadata::path;
-use zms_sdk::{
-    ClusterName, TopicName,
-    admin::{Admin, AdminError, LiveClient},
-    spi::SharedRegistry,
-};
+use zms_sdk_client::{ClusterName, TopicName, registry::port::SharedRegistry};
+use zms_sdk_operator::admin::{Admin, AdminError, LiveClient};
 
 use crate::{
     error::CommandError,

@@ -7,9 +7,9 @@ use zms_core::{
     metadata::{input::registry_value, path, with_unknown_fields},
     zmsctl,
 };
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{ClusterMeta, Format, GrayRelease, GroupMeta, MetaError, StatisticsLogger, TopicMeta},
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
+use zms_sdk_operator::admin::{
+    ClusterMeta, Format, GrayRelease, GroupMeta, MetaError, StatisticsLogger, TopicMeta,
 };
 
 use super::{

@@ -1,10 +1,8 @@
 //! Sets up the retry and dead-letter topics that a file gives its groups, as `group set --retries` does.
 
 use futures_util::{StreamExt, stream};
-use zms_sdk::{
-    GroupName,
-    admin::{Admin, GroupMeta},
-};
+use zms_sdk_client::GroupName;
+use zms_sdk_operator::admin::{Admin, GroupMeta};
 
 use super::{
     plan::Plan,

@@ -6,10 +6,8 @@ use std::{
 };
 
 use futures_util::{StreamExt, stream};
-use zms_sdk::{
-    admin::{Admin, AdminError, Format},
-    spi::SharedRegistry,
-};
+use zms_sdk_client::registry::port::SharedRegistry;
+use zms_sdk_operator::admin::{Admin, AdminError, Format};
 
 use super::{
     entries::Comparison,

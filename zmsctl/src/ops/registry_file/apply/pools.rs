@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, btree_map::Entry};
 
 use zms_core::placement::Unit;
-use zms_sdk::{ClusterName, TopicName, admin::Admin, spi::SharedRegistry};
+use zms_sdk_client::{ClusterName, TopicName, registry::port::SharedRegistry};
+use zms_sdk_operator::admin::Admin;
 
 use super::{plan::Plan, step::Edit};
 use crate::{

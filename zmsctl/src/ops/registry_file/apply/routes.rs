@@ -9,11 +9,11 @@ use std::{
 
 use futures_util::{StreamExt, future::join_all, stream};
 use zms_core::zmsctl;
-use zms_sdk::{
+use zms_sdk_client::{
     ClusterName, TopicName,
-    admin::Admin,
-    spi::{NewTopic, TopicInfo},
+    engine::{NewTopic, TopicInfo},
 };
+use zms_sdk_operator::admin::Admin;
 
 use super::{
     plan::Plan,

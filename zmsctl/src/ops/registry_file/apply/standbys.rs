@@ -1,8 +1,8 @@
 //! Checks and prepares the standbys that a file sets, as `topic set --standby` does.
 
 use zms_core::zmsctl;
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::{Admin, Safety, TopicMeta},
     migration::Check,
 };

@@ -4,11 +4,8 @@ use std::sync::Arc;
 
 use serde_json::Value;
 use zms_core::{metadata::path, migration::Record};
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{Admin, AdminError, ClusterMeta, GroupMeta, Safety, TopicMeta},
-    spi::{NewTopic, SharedRegistry},
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, engine::NewTopic, registry::port::SharedRegistry};
+use zms_sdk_operator::admin::{Admin, AdminError, ClusterMeta, GroupMeta, Safety, TopicMeta};
 
 use crate::{
     error::CommandError,

@@ -7,10 +7,8 @@ use zms_core::metadata::{
     property::{is_plain_secret, suggests_secret},
     unknown_fields,
 };
-use zms_sdk::{
-    admin::{BrokerKind, ClusterMeta, GroupMeta, StatisticsLogger, TopicMeta},
-    consumer::ConsumeFrom,
-};
+use zms_sdk_client::consumer::ConsumeFrom;
+use zms_sdk_operator::admin::{BrokerKind, ClusterMeta, GroupMeta, StatisticsLogger, TopicMeta};
 
 use crate::ops::{brokers::description::gray_release_json, registry::migration_nodes::MigrationNodes};
 

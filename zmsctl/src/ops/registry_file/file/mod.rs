@@ -9,12 +9,8 @@ pub(crate) mod write;
 use std::collections::BTreeMap;
 
 use zms_core::metadata::PoolSettings;
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{BrokerKind, Format, GrayRelease, StatisticsLogger},
-    consumer::ConsumeFrom,
-    spi::NewTopic,
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, consumer::ConsumeFrom, engine::NewTopic};
+use zms_sdk_operator::admin::{BrokerKind, Format, GrayRelease, StatisticsLogger};
 
 pub(crate) use self::table::{Fault, Place};
 use crate::ops::{problem::Problem, registry::migration_nodes::MigrationNodes};

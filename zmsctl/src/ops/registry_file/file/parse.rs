@@ -12,11 +12,8 @@ use zms_core::{
     migration::CutoverOffsets,
     text::excerpt,
 };
-use zms_sdk::{
-    ClusterName, GroupName, TopicName,
-    admin::{BrokerKind, Format, GrayRelease, GroupMeta, StatisticsLogger},
-    spi::NewTopic,
-};
+use zms_sdk_client::{ClusterName, GroupName, TopicName, engine::NewTopic};
+use zms_sdk_operator::admin::{BrokerKind, Format, GrayRelease, GroupMeta, StatisticsLogger};
 
 use super::{
     ClusterTable, Encoding, GroupTable, Placement, RegistryFile, SCHEMA, TopicTable,

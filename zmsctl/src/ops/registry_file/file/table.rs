@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt::Display};
 
 use toml::de::{DeTable, DeValue};
 use zms_core::{metadata::property::nearest, text::excerpt};
-use zms_sdk::TopicName;
+use zms_sdk_client::TopicName;
 
 use super::Settings;
 use crate::ops::failure_topics::links::LinkChoice;

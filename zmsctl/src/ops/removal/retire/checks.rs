@@ -7,8 +7,8 @@ use zms_core::{
     migration::{DeletionLock, Owner},
     zmsctl,
 };
-use zms_sdk::{
-    ClusterName, TopicName,
+use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_operator::{
     admin::AdminError,
     migration::{
         Check, FenceKind,

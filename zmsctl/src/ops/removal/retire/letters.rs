@@ -6,7 +6,7 @@
 use std::collections::HashSet;
 
 use tokio::sync::mpsc;
-use zms_sdk::{Message, Zms, spi::Record};
+use zms_sdk_client::{Message, Zms, engine::Record};
 
 use crate::{
     context::run_blocking,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, stream};
 use zms_core::migration::CopyNote;
-use zms_sdk::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName};
 
 pub(crate) use self::checks::{Examiner, Overrides, Prospect, Retirement, check_auto_creation};
 use super::{delete_copy, lock, obstacle, reason, unknown};
