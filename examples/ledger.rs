@@ -13,8 +13,10 @@ use tokio::{
     sync::Notify,
     time::{Instant, MissedTickBehavior, interval},
 };
-use zms_core::verify::{Checker, Position, Stream, read_stamp, stamp};
-use zms_sdk::{Delivery, Message, Producer, Receipt, SendError};
+use zms_sdk::{
+    Delivery, Message, Producer, Receipt, SendError,
+    testing::verify::{Checker, Position, Stream, read_stamp, stamp},
+};
 
 /// The number of distinct message keys.
 const KEYS: u64 = 64;

@@ -25,7 +25,7 @@ async fn by_default_only_the_log_has_the_error_of_each_blocked_partition() {
         subscriber.handle_blocking(fail).await.unwrap();
 
         let published = async || {
-            let members = sandbox.admin().members(&GroupName::new("billing").unwrap()).await.unwrap();
+            let members = sandbox.admin().inner().members(&GroupName::new("billing").unwrap()).await.unwrap();
             members[0].data.as_ref().unwrap()["health"].to_string()
         };
         let has_offsets = async || published().await.matches(r#""offset":0"#).count() == 3;

@@ -56,7 +56,8 @@
 //! |---|---|
 //! | `zstd` (default) | zstd compression |
 //! | `signal` | `Zms::run_until_signal`, which shuts down on SIGINT or SIGTERM |
-//! | `testing` | The module `testing` |
+//! | `operator` | The modules `admin` and `migration` |
+//! | `testing` | The module `testing`, and the feature `operator` |
 //! | `ssl`, `ssl-vendored`, `gssapi`, `oidc` | TLS and authentication to the brokers |
 //! | `zookeeper-tls`, `zookeeper-sasl` | TLS and SASL to `ZooKeeper` |
 //! | `rocketmq` | `RocketMQ` clusters |
@@ -72,19 +73,22 @@
 //! | Reader | Modules |
 //! |---|---|
 //! | Service author | The crate root, [`consumer`], [`producer`], [`config`], [`status`], [`kafka`], [`registry`] |
-//! | Author of an adapter for another broker | [`spi`] |
-//! | Operator | [`admin`], [`migration`] |
+//! | Author of a tool for operators | `admin` and `migration`, with the feature `operator` |
 
-pub mod spi;
+#[cfg(feature = "operator")]
+pub mod admin;
+pub mod config;
+pub mod consumer;
+pub mod kafka;
+#[cfg(feature = "operator")]
+pub mod migration;
+pub mod producer;
+pub mod registry;
 #[cfg(feature = "testing")]
 pub mod testing;
 
-#[cfg(feature = "rocketmq")]
-pub use zms_sdk_client::rocketmq;
-pub use zms_sdk_client::{config, consumer, engine, kafka, producer, registry, routing, status};
-#[cfg(feature = "operator")]
-pub use zms_sdk_operator::{admin, migration};
-
+#[doc(inline)]
+pub use zms_sdk_client::status;
 #[doc(inline)]
 pub use zms_sdk_client::{
     CloseError, ClusterName, ConnectError, Delivery, GroupName, Header, HeaderRef, Headers, HeadersIter,

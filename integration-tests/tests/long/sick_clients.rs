@@ -37,7 +37,7 @@ fn behind_proxies<'a>(source: &'a KafkaCluster, target: &'a KafkaCluster) -> Dep
 fn producer(deployment: &Deployment) -> (Background, Repeating) {
     let mut command = deployment.operator.command(&["produce", &deployment.topic]);
     let mut producer =
-        Background::start(command.stdin(Stdio::piped()).env("RUST_LOG", "zms_sdk::routing=warn"));
+        Background::start(command.stdin(Stdio::piped()).env("RUST_LOG", "zms_sdk_client::routing=warn"));
     let mut input = producer.input();
     let traffic = Repeating::every(Duration::from_millis(100), move || drop(input.write_all(b"1\n")));
     await_that("the producer sends", || stored(deployment, deployment.source()) > 0);

@@ -33,7 +33,7 @@ async fn lazy(sandbox: &Sandbox, zms: &Zms, more: usize) -> Vec<Producer> {
 }
 
 async fn registered(sandbox: &Sandbox, producer: &Producer) -> usize {
-    sandbox.admin().producers(producer.topic()).await.unwrap().len()
+    sandbox.admin().inner().producers(producer.topic()).await.unwrap().len()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -332,7 +332,7 @@ async fn first_send_cancelled_while_the_client_opens_leaves_the_topic_watched() 
     })
     .await;
     let orders = TopicName::new("orders").unwrap();
-    assert_eq!(sandbox.admin().producers(&orders).await.unwrap().len(), 1);
+    assert_eq!(sandbox.admin().inner().producers(&orders).await.unwrap().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

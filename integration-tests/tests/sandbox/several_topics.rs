@@ -269,7 +269,7 @@ async fn edits_check_every_topic() {
     let [orders, payments] = TOPICS.map(|topic| TopicName::new(topic).unwrap());
     assert!(matches!(admin.remove_topic(&payments, Safety::Checked).await, Err(AdminError::InUse { .. })));
     assert!(matches!(admin.group(&ledger).await, Err(AdminError::Unreadable(_))));
-    assert!(admin.groups().await.unwrap()[0].meta.is_err());
+    assert!(admin.inner().groups().await.unwrap()[0].meta.is_err());
 
     sandbox.topic("audits", 1, "b").await.unwrap();
     let elsewhere = set_topics(&sandbox, &["orders", "audits"], Safety::Checked).await;
@@ -279,6 +279,6 @@ async fn edits_check_every_topic() {
     assert!(for_java.unwrap_err().to_string().contains("holds one topic"));
 
     sandbox.switch_topic("payments", "b").await.unwrap();
-    let entry = admin.group_entry(&ledger).await.unwrap();
+    let entry = admin.group(&ledger).await.unwrap();
     assert_eq!(entry.topic_clusters().iter().map(|it| it.as_str()).collect::<Vec<_>>(), ["a", "b"]);
 }

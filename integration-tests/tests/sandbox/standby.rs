@@ -12,7 +12,7 @@ async fn await_report(sandbox: &Sandbox, topic: &str, expected: Option<(&str, bo
         .map(|(cluster, reachable)| serde_json::json!({ "cluster": cluster, "reachable": reachable }));
     let topic = TopicName::new(topic).unwrap();
     eventually_async(&format!("the report is {expected:?}"), async || {
-        let producers = sandbox.admin().producers(&topic).await.unwrap_or_default();
+        let producers = sandbox.admin().inner().producers(&topic).await.unwrap_or_default();
         let data = producers.first().and_then(|producer| producer.data.as_ref());
         data.is_some_and(|data| data.get("probe") == expected.as_ref())
     })

@@ -4,6 +4,12 @@
 mod migration;
 mod sandbox;
 
+/// Checks a stream of numbered messages for loss, duplicates and reordering.
+pub mod verify {
+    #[doc(inline)]
+    pub use zms_core::verify::{Checker, Position, Report, Stream, read_stamp, stamp};
+}
+
 #[doc(inline)]
 pub use zms_sdk_client::{
     registry::{Fault, MemoryRegistry},

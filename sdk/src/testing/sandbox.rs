@@ -11,7 +11,6 @@ use zms_core::{
     },
 };
 use zms_sdk_client::consumer::DEAD_LETTER_PREFIX;
-use zms_sdk_operator::{admin::Admin, migration::Migrator};
 
 use super::{
     FAST_GROUP_PROPERTIES, MockCluster, MockClusterError,
@@ -19,8 +18,8 @@ use super::{
 };
 use crate::{
     ConnectError, Zms, ZmsBuilder,
-    admin::{AdminError, Format, GroupMeta, Safety},
-    migration::{MigrationError, MigrationOptions, MigrationReport, TopicDrain, TopicState},
+    admin::{Admin, AdminError, Format, GroupMeta, Safety},
+    migration::{MigrationError, MigrationOptions, MigrationReport, Migrator, TopicDrain, TopicState},
     testing::MemoryRegistry,
 };
 
@@ -108,7 +107,11 @@ impl Sandbox {
             clusters.insert(name.to_owned(), cluster);
         }
         let engine = Arc::new(SandboxEngine::default());
-        let migrator = Migrator::on(store.connect().shared(), engine, migration::settings());
+        let migrator = Migrator(zms_sdk_operator::migration::Migrator::on(
+            store.connect().shared(),
+            engine,
+            migration::settings(),
+        ));
         Ok(Self { store, handles: Mutex::default(), clusters, admin, migrator })
     }
 
@@ -151,7 +154,7 @@ impl Sandbox {
     /// [`SandboxError`] if the group does not exist, or has one of those topics already.
     pub async fn failure_topics(&self, group: &str) -> Result<(), SandboxError> {
         let group = GroupName::new(group)?;
-        let cluster = self.admin.group_entry(&group).await?.cluster;
+        let cluster = self.admin.group(&group).await?.cluster;
         let (retries, reader) = retry_topic::names_for(&group)?;
         let dead_letters = TopicName::new(format!("{DEAD_LETTER_PREFIX}{group}"))?;
         self.topic(&retries, i32::try_from(retry_topic::PARTITIONS).unwrap_or(i32::MAX), &cluster).await?;
@@ -220,7 +223,7 @@ impl Sandbox {
         self.cluster(to)?;
         let (topic, to) = (TopicName::new(topic)?, ClusterName::new(to)?);
         self.admin.set_topic(&topic, Safety::Forced, |meta| meta.cluster = to.clone()).await?;
-        for group in self.admin.group_entries().await? {
+        for group in self.admin.inner().group_entries().await? {
             if group.meta.is_ok_and(|meta| meta.is_some_and(|meta| meta.topic_names().contains(&topic))) {
                 let name = GroupName::new(&group.name)?;
                 let switch = |meta: &mut GroupMeta| {

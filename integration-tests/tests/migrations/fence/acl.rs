@@ -169,7 +169,7 @@ fn a_producer_that_missed_the_cutover_reroutes_denied_sends_in_order() {
     let fixture = permitted(Shared::authorized());
     let (remote, proxy) = fixture.operator.via_proxy();
     let mut command = remote.command(&["produce", &fixture.topic]);
-    command.env("RUST_LOG", "zms_sdk::producer=warn").stdin(Stdio::piped()).stdout(Stdio::null());
+    command.env("RUST_LOG", "zms_sdk_client::producer=warn").stdin(Stdio::piped()).stdout(Stdio::null());
     let mut producer = Background::start(&mut command);
     let mut input = producer.input();
     let mut log = producer.stderr_lines();

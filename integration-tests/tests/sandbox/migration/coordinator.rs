@@ -82,7 +82,7 @@ async fn group_that_first_starts_during_the_drain_skips_the_source() {
     // The stopped group `billing` keeps the migration in `drain`.
     let options = MigrationOptions::to(ClusterName::new("b").unwrap());
     let run = sandbox.migrator().start(&TopicName::new("orders").unwrap(), options);
-    let has_switched = async || sandbox.admin().group_entry(&audit).await.unwrap().cluster.as_str() == "b";
+    let has_switched = async || sandbox.admin().group(&audit).await.unwrap().cluster.as_str() == "b";
     eventually_async("the new group has switched", has_switched).await;
     assert_eq!(send(&zms, "new").await, "b");
     let handled = Recorder::new();

@@ -73,7 +73,7 @@ async fn they_follow_and_a_program_can_still_move_them_one_by_one() {
 async fn they_follow_a_resumed_migration() {
     let (sandbox, _zms, _billing) = running().await;
     let orders = "orders".parse().unwrap();
-    let registry = sandbox.admin().registry();
+    let registry = sandbox.admin().inner().registry();
     let silent = "/zms/topic/orders/silent";
     registry.register(silent, r#"{"proto":5,"role":"producer"}"#.into()).await.unwrap();
     let mut run = sandbox.migrator().start(&orders, to_b());
@@ -90,7 +90,7 @@ async fn they_follow_a_resumed_migration() {
 async fn those_that_no_entry_names_stay_with_a_warning() {
     let (sandbox, _zms, _billing) = running_without_links().await;
     let orders = "orders".parse().unwrap();
-    let plan = sandbox.migrator().plan(&orders, &to_b()).await.unwrap();
+    let plan = sandbox.migrator().inner().plan(&orders, &to_b()).await.unwrap();
     let mut run = sandbox.migrator().start(&orders, to_b());
     while within("progress", run.changed()).await.is_some() {}
     for warnings in [plan.warnings, run.progress().warnings] {
@@ -106,7 +106,7 @@ async fn those_that_no_entry_names_stay_with_a_warning() {
 async fn one_that_fails_its_checks_blocks_every_kind_of_start() {
     let (sandbox, _zms, _billing) = running().await;
     block(&sandbox, "dlq.billing").await;
-    let plan = sandbox.migrator().plan(&"orders".parse().unwrap(), &to_b()).await.unwrap();
+    let plan = sandbox.migrator().inner().plan(&"orders".parse().unwrap(), &to_b()).await.unwrap();
     assert!(format!("{:?}", plan.refusals).contains("dlq.billing cannot follow"), "{plan:?}");
     let error = within("the start ends", sandbox.migrate("orders", "b")).await.unwrap_err();
     assert!(error.to_string().contains("dlq.billing cannot follow"), "{error}");
@@ -114,9 +114,9 @@ async fn one_that_fails_its_checks_blocks_every_kind_of_start() {
     assert!(error.to_string().contains("dlq.billing must migrate with it"), "{error}");
 
     let source = "a".parse().unwrap();
-    let plans = sandbox.migrator().preflight_drain(&source, &to_b()).await.unwrap();
+    let plans = sandbox.migrator().inner().preflight_drain(&source, &to_b()).await.unwrap();
     assert_eq!(plans.iter().filter(|(plan, _)| !plan.survey.refusals.is_empty()).count(), 3);
-    let drain = sandbox.migrator().drain_cluster(&source, DrainOptions::new(to_b()));
+    let drain = sandbox.migrator().inner().drain_cluster(&source, DrainOptions::new(to_b()));
     let ended = within("the drain ends", drain.end()).await.unwrap();
     assert!(ended.topics.iter().all(|it| matches!(it.state, TopicState::Failed(_))), "{ended:?}");
     assert_eq!(clusters(&sandbox).await, ["a"; 3]);
@@ -127,9 +127,9 @@ async fn a_drain_leaves_them_beside_a_blocked_parent_as_its_plan_says() {
     let (sandbox, _zms, _billing) = running().await;
     block(&sandbox, "orders").await;
     let source = "a".parse().unwrap();
-    let plans = sandbox.migrator().preflight_drain(&source, &to_b()).await.unwrap();
+    let plans = sandbox.migrator().inner().preflight_drain(&source, &to_b()).await.unwrap();
     assert_eq!(plans.iter().filter(|(plan, _)| !plan.survey.refusals.is_empty()).count(), 3);
-    let drain = sandbox.migrator().drain_cluster(&source, DrainOptions::new(to_b()));
+    let drain = sandbox.migrator().inner().drain_cluster(&source, DrainOptions::new(to_b()));
     let ended = within("the drain ends", drain.end()).await.unwrap();
     assert!(ended.topics.iter().all(|it| matches!(it.state, TopicState::Failed(_))), "{ended:?}");
     assert_eq!(clusters(&sandbox).await, ["a"; 3]);
@@ -144,8 +144,10 @@ async fn a_drain_with_one_slot_moves_topics_that_are_each_others_dead_letter_top
         .admin()
         .set_group(&repair, Safety::Forced, |meta| meta.dead_letter_topic = "orders".parse().ok());
     link.await.unwrap();
-    let drain =
-        sandbox.migrator().drain_cluster(&"a".parse().unwrap(), DrainOptions::new(to_b()).concurrency(1));
+    let drain = sandbox
+        .migrator()
+        .inner()
+        .drain_cluster(&"a".parse().unwrap(), DrainOptions::new(to_b()).concurrency(1));
     within("the drain ends", drain.end()).await.unwrap();
     assert_eq!(clusters(&sandbox).await, ["b"; 3]);
 }

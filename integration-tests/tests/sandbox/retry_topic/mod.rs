@@ -52,7 +52,7 @@ async fn subscribe(zms: &Zms, calls: &Recorder, decide: fn(usize, u32) -> Outcom
 
 /// Returns whether the entry or a member of a group of `orders` names a retry topic.
 async fn has_confirmed_retries(sandbox: &Sandbox) -> bool {
-    let groups = sandbox.migrator().failure_topics(&"orders".parse().unwrap()).await.unwrap();
+    let groups = sandbox.migrator().inner().failure_topics(&"orders".parse().unwrap()).await.unwrap();
     groups.into_values().filter_map(|links| links.retries).any(|link| link.is_confirmed)
 }
 

@@ -25,7 +25,7 @@ async fn released_registrations_belong_to_one_topic_each() {
     let sandbox = sandbox(1, &topics.map(|topic| (topic, "a"))).await;
     sandbox.group("compat-ledger", &topics.join(",")).await.unwrap();
     register(&sandbox, "0.1.1", "compat-ledger", "topic").await;
-    let members = sandbox.admin().members(&"compat-ledger".parse().unwrap()).await.unwrap();
+    let members = sandbox.admin().inner().members(&"compat-ledger".parse().unwrap()).await.unwrap();
     assert_eq!(members.len(), 2);
     for topic in topics.map(|topic| topic.parse().unwrap()) {
         assert_eq!(members.iter().filter(|member| member.is_for_topic(&topic)).count(), 1);
@@ -39,7 +39,7 @@ async fn a_released_registration_links_a_group_to_its_retry_and_dead_letter_topi
     register(&sandbox, "0.1.2", "compat-billing", "retryTopic").await;
     let name = "compat-billing".parse().unwrap();
     let entry = sandbox.admin().group(&name).await.unwrap();
-    let links = sandbox.admin().group_links(&name, &entry).await.unwrap();
+    let links = sandbox.admin().inner().group_links(&name, &entry).await.unwrap();
     let links = links.retries.iter().chain(&links.dead_letters);
     let found: Vec<_> =
         links.map(|link| (link.topic.as_str(), link.is_in_entry, link.is_confirmed)).collect();

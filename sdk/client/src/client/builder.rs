@@ -298,6 +298,7 @@ impl ZmsBuilder {
     /// A topic or group on a cluster of any other kind fails with
     /// [`ResolveError::UnsupportedBroker`](crate::ResolveError::UnsupportedBroker).
     #[must_use]
+    #[doc(hidden)]
     pub fn engines(mut self, engines: Engines) -> Self {
         self.engines = engines;
         self

@@ -1,8 +1,4 @@
-//! Settings from a TOML file and the environment.
-//!
-//! In order of precedence, a setting comes from code, the environment, the file, or its default. A group's own section
-//! in the file overrides the environment's settings for all groups. The setting `max_block` in the section `producer`
-//! is `ZMS_PRODUCER_MAX_BLOCK` in the environment.
+//! Reads settings from a TOML file and the environment. `zms_sdk::config` has their precedence.
 
 pub mod address;
 pub(crate) mod client_properties;

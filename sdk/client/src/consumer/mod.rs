@@ -1,14 +1,4 @@
-//! Consuming messages by group name.
-//!
-//! A [`Subscription`] joins its consumer group on the cluster that the group's route names. A poll loop reads that
-//! cluster and never waits for a handler, while a pool of workers calls the handler. [`Ordering`] selects which
-//! messages are handled sequentially: those of a partition, those of a key, or none.
-//!
-//! Delivery is at least once. An offset is committed only when every earlier message is done, skipped by the retry
-//! policy, or acknowledged by the dead-letter topic.
-//!
-//! When the route changes to another cluster, the subscription first drains the old cluster. It then starts on the new
-//! one at the first message that the group has not handled.
+//! Subscriptions, with their poll loops and workers. `zms_sdk::consumer` has their guarantees.
 
 /// Logs an event with the place from which a delivery was fetched, where an operator would reset the offset.
 /// The field `original` has the topic, partition and offset of a retry's first attempt.
@@ -53,6 +43,23 @@ pub(crate) use self::{
 };
 pub use zms_core::metadata::ConsumeFrom;
 
+pub use self::worker::external::{ExternalWorker, Work};
+pub use self::{
+    control::health_monitor::Failures,
+    handler::{assignment::CallbackCall, delivery::Delivery, outcome::Outcome, retry_policy::RetryPolicy},
+    options::overrides::{check_overrides, check_overrides_on},
+    status::{
+        counts::Counts,
+        error::{Fault, NotReady, ShutdownError, SubscribeError},
+        health::{Cause, Failure, Health, PersistentFailureKind},
+        inspection::{
+            DrainLag, FailingRecord, Inspection, MigrationView, MigrationWait, OldestView, PartitionView,
+            PauseReason, SecondaryView, State,
+        },
+    },
+    subscriber::Subscriber,
+    subscription::Subscription,
+};
 pub use self::{
     control::seek_queue::{SeekError, SeekTo},
     handler::{
@@ -71,26 +78,5 @@ pub use self::{
         stream::{DeliveryStream, PendingDelivery},
     },
 };
-// Documented at the crate root or in `status`.
-#[doc(hidden)]
-pub use self::{
-    control::health_monitor::Failures,
-    handler::{assignment::CallbackCall, delivery::Delivery, outcome::Outcome, retry_policy::RetryPolicy},
-    options::overrides::{check_overrides, check_overrides_on},
-    status::{
-        counts::Counts,
-        error::{Fault, NotReady, ShutdownError, SubscribeError},
-        health::{Cause, Failure, Health, PersistentFailureKind},
-        inspection::{
-            DrainLag, FailingRecord, Inspection, MigrationView, MigrationWait, OldestView, PartitionView,
-            PauseReason, SecondaryView, State,
-        },
-    },
-    subscriber::Subscriber,
-    subscription::Subscription,
-};
-// For the bindings.
-#[doc(hidden)]
-pub use self::worker::external::{ExternalWorker, Work};
 
 pub use self::handler::retry_policy::DEAD_LETTER_PREFIX;

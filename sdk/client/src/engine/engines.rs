@@ -29,21 +29,12 @@ use crate::{
 ///
 /// A cluster's registry entry names its [`BrokerKind`]. `Engines` is itself an [`Engine`] and a [`MigrationEngine`] that forwards
 /// each call to the engine of that kind. Pass it to [`ZmsBuilder::engines`](crate::ZmsBuilder::engines) and
-/// [`Migrator::with_engines`](crate::migration::Migrator::with_engines).
+/// the operator's `Migrator::with_engines`.
 ///
 /// Properties from the registry are checked against the same allow-list for every kind. Properties set on a handle or a
 /// subscription apply to all clusters, so every engine must accept them.
 ///
 /// A client gets local secrets only where `ZMS_SECRETS_ALLOW` and `ZMS_SECRETS_HOSTS` allow that.
-///
-/// ```
-/// use std::sync::Arc;
-/// use zms_sdk::{Zms, ZmsBuilder, spi::{BrokerKind, Engine, Engines}};
-///
-/// fn builder(rocketmq: Arc<dyn Engine>) -> ZmsBuilder {
-///     Zms::builder().engines(Engines::default().with(BrokerKind::RocketMq, rocketmq))
-/// }
-/// ```
 #[derive(Debug, Clone)]
 pub struct Engines {
     clients: EngineTable<dyn Engine>,

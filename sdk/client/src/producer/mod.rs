@@ -42,16 +42,14 @@ pub(crate) use self::{
     topics::{Demand, Resolver},
 };
 pub use self::{
-    options::{ProducerConfig, ProducerConfigError, ProducerOptions, Profile},
-    status::{Returned, SendOutcome},
-};
-// Documented at the crate root or in `status`.
-#[doc(hidden)]
-pub use self::{
     handle::Producer,
     options::{Limits, check_overrides, limits},
     sending::Sending,
     status::{ClientStats, ClusterUse, HeldTopic, PoolStats, ProducerStats, SendError, SendWaits, WaitTimes},
+};
+pub use self::{
+    options::{ProducerConfig, ProducerConfigError, ProducerOptions, Profile},
+    status::{Returned, SendOutcome},
 };
 #[doc(inline)]
 pub use crate::engine::FailureKind;

@@ -8,15 +8,12 @@ pub mod faulty;
 mod listeners;
 mod memory;
 mod path;
-#[doc(hidden)]
 pub mod port;
 mod rights;
 pub mod write;
 mod zookeeper;
 
 pub(crate) use direct::DirectRegistry;
-// Documented in `testing`.
-#[doc(hidden)]
 pub use memory::{Fault, MemoryRegistry};
 pub(crate) use zookeeper::KEYS as ZOOKEEPER_KEYS;
 pub use zookeeper::{NodeAcl, SecureReport, SecureRequest, ZooKeeper, ZooKeeperOptions, ZooKeeperTls};

@@ -60,7 +60,7 @@ const CAPABILITIES: Capabilities = Capabilities {
     commit_metadata: false,
 };
 
-/// The engine for `RocketMQ` clusters. [`Engines::default`](crate::spi::Engines) includes it.
+/// The engine for `RocketMQ` clusters. [`Engines::default`](crate::engine::Engines) includes it.
 #[derive(Debug, Clone, Default)]
 #[non_exhaustive]
 pub struct RocketMqEngine {

@@ -21,7 +21,6 @@ mod links;
 mod migration_writer;
 mod peers;
 #[cfg(feature = "testing")]
-#[doc(hidden)]
 pub mod probe;
 mod provenance;
 mod read;

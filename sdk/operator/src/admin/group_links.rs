@@ -44,7 +44,6 @@ impl Admin {
     ///
     /// # Errors
     /// [`AdminError::Missing`] if the group does not exist; [`AdminError::Registry`].
-    #[doc(hidden)]
     pub async fn group_links(&self, name: &GroupName, group: &GroupMeta) -> Result<GroupLinks, AdminError> {
         let of_entry = |topic| Link { topic, is_in_entry: true, is_confirmed: true };
         let of_member = |topic| Link { topic, is_in_entry: false, is_confirmed: true };

@@ -2,28 +2,6 @@
 //!
 //! Every write is a compare-and-set, so concurrent edits by operators or the ZMS console never overwrite each other. An
 //! edited node keeps its format and any fields that this version does not know.
-//!
-//! ```
-//! # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
-//! use zms_sdk::{
-//!     ClusterName, GroupName, TopicName,
-//!     admin::{Admin, Safety},
-//!     registry::MemoryRegistry,
-//! };
-//!
-//! let admin = Admin::new(MemoryRegistry::new().shared());
-//! let (a, orders, billing) = (ClusterName::new("a")?, TopicName::new("orders")?, GroupName::new("billing")?);
-//! let format = admin.default_format(None).await?;
-//! admin.add_cluster(&a, format, |cluster| cluster.bootstrap = "kafka-a:9092".to_owned()).await?;
-//! admin.add_topic(&orders, format, &a, |_| ()).await?;
-//! admin.add_group(&billing, format, &orders, |group| group.suspend = true).await?;
-//! assert_eq!(admin.group(&billing).await?.cluster, a);
-//!
-//! admin.set_group(&billing, Safety::Checked, |group| group.suspend = false).await?;
-//! assert!(admin.remove_topic(&orders, Safety::Checked).await.is_err(), "billing is bound to it");
-//! # Ok::<(), Box<dyn std::error::Error>>(()) })?;
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
 
 mod client;
 mod cluster;
@@ -47,22 +25,16 @@ mod topic_updates;
 mod validate;
 
 pub use client::LiveClient;
-#[doc(hidden)]
 pub use cluster::shown_properties;
 pub use entry_name::EntryName;
 pub use error::AdminError;
-#[doc(hidden)]
 pub use group_links::{GroupLinks, Link};
-#[doc(hidden)]
 pub use membership::absent_consumers;
-#[doc(hidden)]
 pub use restore::{StrayClient, TopicRepair};
 pub use settings::{BackupState, UnsyncedEntry};
 pub use zms_core::metadata::{
     BrokerKind, ClusterMeta, Format, GrayRelease, GroupMeta, MetaError, StatisticsLogger, TopicMeta,
 };
-// `ConsumeFrom` is documented in `consumer`. `JavaFault` is only used by zmsctl.
-#[doc(hidden)]
 pub use zms_core::metadata::{ConsumeFrom, JavaFault};
 
 use zms_sdk_client::registry::port::SharedRegistry;
@@ -84,7 +56,6 @@ impl Admin {
     }
 
     /// Returns the registry.
-    #[doc(hidden)]
     pub fn registry(&self) -> &SharedRegistry {
         &self.store.registry
     }

@@ -137,7 +137,6 @@ impl LiveClient {
 
 impl Admin {
     /// Lists the clients whose topic or group has no entry.
-    #[doc(hidden)]
     pub async fn unlisted_clients(&self) -> Result<Vec<LiveClient>, AdminError> {
         let names = self.store.registry.children(path::UNLISTED).await?.unwrap_or_default();
         self.store.clients_under(path::UNLISTED, names).await
@@ -145,7 +144,6 @@ impl Admin {
 
     /// Returns the stray clients among the producers of `topic`, or among its consumers in `group`, and
     /// whether any other client is registered there.
-    #[doc(hidden)]
     pub async fn stray_clients(
         &self,
         topic: &TopicName,
@@ -176,7 +174,6 @@ impl Admin {
     ///
     /// # Errors
     /// [`AdminError::Contended`] if the migration record has changed since the evidence was read.
-    #[doc(hidden)]
     pub async fn repair(&self, repair: &TopicRepair) -> Result<(), AdminError> {
         let (registry, topic) = (&self.store.registry, &repair.topic);
         for directory in [path::MIGRATIONS, path::TOPICS, path::GROUPS] {

@@ -67,13 +67,14 @@ impl Admin {
     ///
     /// ```
     /// # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
-    /// # use zms_sdk::{ClusterName, TopicName, admin::{Admin, Format, Safety}, registry::MemoryRegistry};
+    /// # use zms_sdk_client::{ClusterName, TopicName, registry::MemoryRegistry};
+    /// # use zms_sdk_operator::admin::{Admin, Format, Safety};
     /// # let admin = Admin::new(MemoryRegistry::new().shared());
     /// # let a = ClusterName::new("a")?;
     /// # admin.add_cluster(&a, Format::Json, |cluster| cluster.bootstrap = "kafka-a:9092".to_owned()).await?;
     /// # let names = [TopicName::new("orders")?, TopicName::new("payments")?];
     /// # admin.add_topic(&names[0], Format::Json, &a, |_| ()).await?;
-    /// let linger = |_: &TopicName, topic: &mut zms_sdk::admin::TopicMeta| {
+    /// let linger = |_: &TopicName, topic: &mut zms_sdk_operator::admin::TopicMeta| {
     ///     topic.producer.insert("linger".to_owned(), "20".to_owned());
     /// };
     /// for (name, result) in names.iter().zip(admin.set_topics(&names, Safety::Checked, linger).await) {

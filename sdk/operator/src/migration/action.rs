@@ -97,7 +97,6 @@ impl Migrator {
 
     /// Applies [`MigrationOptions::await_producers`] to the topic's running migration. A source that is
     /// already fenced stays so.
-    #[doc(hidden)]
     pub async fn update_wait(
         &self,
         topic: &TopicName,

@@ -38,7 +38,6 @@ pub enum ReopenOutcome {
 impl Migrator {
     /// Records that the topic on `cluster` is ours. On brokers without topic ids, the note also covers a
     /// later topic of that name, until a retirement replaces it.
-    #[doc(hidden)]
     pub async fn adopt(&self, topic: &TopicName, cluster: &ClusterName) -> Result<(), MigrationError> {
         let name = topic.clone();
         let id =
@@ -56,7 +55,6 @@ impl Migrator {
     }
 
     /// Stores a note in the topic's record. Fails while a migration runs, whose coordinator owns the record.
-    #[doc(hidden)]
     pub async fn note_copy(
         &self,
         topic: &TopicName,

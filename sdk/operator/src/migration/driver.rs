@@ -38,7 +38,7 @@ use super::{
     late_java,
     migrator::Migrator,
     open_source,
-    options::{MigrationOptions, PreflightScope},
+    options::PreflightScope,
     pause_timer::PauseTimer,
     placeholder_members::{PlaceholderMembers, waiting_java_groups},
     preflight::{DrainCache, PreflightGate, recheck_java_entries},

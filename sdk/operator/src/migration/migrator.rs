@@ -38,7 +38,7 @@ use super::{
     verify,
 };
 
-/// Starts, resumes and inspects topic migrations. See the [module documentation](super) for an example.
+/// Starts, resumes and inspects topic migrations.
 ///
 /// Clones share their broker clients, caches and concurrency limits. Requires a tokio runtime.
 #[derive(Debug, Clone)]
@@ -88,7 +88,6 @@ impl Migrator {
     }
 
     /// Sets how long the checks and the states of plain groups wait for one fact from the brokers.
-    #[doc(hidden)]
     #[must_use]
     pub fn waiting(mut self, wait: Duration) -> Self {
         Arc::make_mut(&mut self.shared).wait = wait;
@@ -96,7 +95,6 @@ impl Migrator {
     }
 
     /// Sets the command that the registry shows while this migrator runs a migration. It must hold no secret.
-    #[doc(hidden)]
     #[must_use]
     pub fn run_by(mut self, command: &str) -> Self {
         Arc::make_mut(&mut self.shared).presence = Presence::running(command);
@@ -104,7 +102,6 @@ impl Migrator {
     }
 
     /// Shows this process as running `subject`, until the future is dropped.
-    #[doc(hidden)]
     pub async fn show_presence(&self, subject: Subject<'_>) -> Infallible {
         let own = watch::Sender::new(Some(self.shared.presence.clone()));
         presence::keep(&self.shared.registry, subject, own.subscribe()).await
@@ -139,7 +136,6 @@ impl Migrator {
     }
 
     /// Like [`preflight`](Self::preflight), for a caller that checks the retry and dead-letter topics itself.
-    #[doc(hidden)]
     pub async fn preflight_alone(
         &self,
         topic: &TopicName,
@@ -296,7 +292,6 @@ impl Migrator {
 
     /// Like [`start_together`](Self::start_together), with a target for each topic in place of that of the
     /// options.
-    #[doc(hidden)]
     pub fn start_each(
         &self,
         targets: BTreeMap<TopicName, ClusterName>,
@@ -309,7 +304,6 @@ impl Migrator {
     ///
     /// # Errors
     /// Fails if the topics cannot be listed, or the registry is unavailable.
-    #[doc(hidden)]
     pub async fn preflight_each(
         &self,
         targets: BTreeMap<TopicName, ClusterName>,

@@ -5,45 +5,6 @@
 //! If the process dies, another one can [resume](Migrator::resume) the migration, and several may run it at
 //! once.
 //!
-//! ```no_run
-//! use std::sync::Arc;
-//!
-//! use zms_sdk::{
-//!     ClusterName, TopicName,
-//!     migration::{MigrationOptions, Migrator, Mode},
-//!     registry::{ZooKeeper, ZooKeeperOptions},
-//! };
-//!
-//! # async fn operator() -> Result<(), Box<dyn std::error::Error>> {
-//! let registry = ZooKeeper::connect(ZooKeeperOptions::new("zk1:2181,zk2:2181")).await?;
-//! let migrator = Migrator::new(Arc::new(registry));
-//! let orders = TopicName::new("orders")?;
-//! let options = MigrationOptions::to(ClusterName::new("b")?).mode(Mode::Ordered);
-//!
-//! // A dry run writes nothing.
-//! let plan = migrator.plan(&orders, &options).await?;
-//! plan.refusals.iter().for_each(|refusal| println!("cannot start: {refusal}"));
-//! plan.warnings.iter().for_each(|warning| println!("warning: {warning}"));
-//!
-//! // The migration runs until it ends or the handle is dropped.
-//! let mut migration = migrator.start(&orders, options);
-//! while let Some(progress) = migration.changed().await {
-//!     println!("{} is in phase {}", progress.topic, progress.phase);
-//!     progress.waits_for.iter().for_each(|blocker| println!("  waiting: {blocker}"));
-//!     for group in &progress.groups {
-//!         println!("  group {} on {}, lag {:?}", group.name, group.cluster, group.behind);
-//!     }
-//! }
-//! println!("{}", migration.end().await?);
-//!
-//! // Resume the migrations that an earlier process left unfinished.
-//! for progress in migrator.running().await? {
-//!     migrator.resume(&progress.topic, Default::default()).end().await?;
-//! }
-//! # Ok(())
-//! # }
-//! ```
-//!
 //! | to | call |
 //! |---|---|
 //! | do a dry run | [`Migrator::preflight`], [`Migrator::plan`] |
@@ -68,12 +29,10 @@ mod drain;
 mod driver;
 mod error;
 mod failover;
-#[doc(hidden)]
 pub mod failure_topics;
 mod group_timer;
 mod groups;
 mod grow;
-#[doc(hidden)]
 pub mod hand_over;
 mod handle;
 mod history;
@@ -87,7 +46,6 @@ mod options;
 mod pause_timer;
 mod placeholder_members;
 mod preflight;
-#[doc(hidden)]
 pub mod presence;
 mod progress;
 mod queries;
@@ -103,14 +61,12 @@ mod verify;
 mod wake;
 mod write_fence;
 
+pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 pub use zms_core::migration::{
     AclGrant, AclOperation, Blocker, Cause, Check, CheckStatus, CoordinatorConfig, FenceKind, JointMigration,
     MigrationPlan, Mode, PastOutcome, Phase, Remedy, Risk, SafetyOverrides, StoppedMigration, Warning,
     failover::{ClusterState, FailoverPolicy},
 };
-// Released here, but no operator API mentions them.
-#[doc(hidden)]
-pub use zms_core::migration::{Acl, GroupState, TopicAccess};
 
 pub use self::{
     copies::ReopenOutcome,
@@ -132,8 +88,6 @@ pub use self::{
     scheduler::{ClusterDrain, DrainProgress, TopicDrain, TopicState},
 };
 
-// For `zmsctl`.
-#[doc(hidden)]
 pub use self::{
     preflight::PlannedGroup,
     target::{CLUSTER_BOUND, classified_settings, topic_defaults},

@@ -38,9 +38,13 @@ pub static HOST_NAME: LazyLock<Option<String>> = LazyLock::new(|| {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Presence {
+    /// The user who runs it.
     pub user: Option<String>,
+    /// The name of its host.
     pub host: Option<String>,
+    /// Its process id.
     pub pid: u32,
+    /// Its command, without secrets.
     pub command: String,
     /// Set while the migration leaves its source open for plain producers.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,6 +55,7 @@ pub struct Presence {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct QuietSource {
+    /// The time, in Unix milliseconds.
     pub since_ms: u64,
     /// Otherwise the time is that of its first reading.
     pub has_seen_write: bool,
@@ -68,6 +73,7 @@ impl Presence {
         }
     }
 
+    /// Returns whether this describes the calling process.
     pub fn is_this_process(&self) -> bool {
         self.pid == std::process::id() && self.host == *HOST_NAME
     }
@@ -88,7 +94,9 @@ impl fmt::Display for Presence {
 /// The work of a process.
 #[derive(Debug, Clone, Copy)]
 pub enum Subject<'a> {
+    /// A topic's migration.
     Migration(&'a TopicName),
+    /// A cluster's drain.
     Drain(&'a ClusterName),
 }
 
@@ -126,6 +134,7 @@ impl Presences {
         Ok(found)
     }
 
+    /// Returns the processes that run `subject`.
     pub fn of(&self, subject: Subject<'_>) -> &[Presence] {
         self.0.get(&subject.to_string()).map_or(&[], Vec::as_slice)
     }

@@ -66,7 +66,6 @@ pub(crate) type CallResult = Result<HashMap<String, i64>, String>;
 type Function = dyn FnMut(AssignmentChange) -> BoxFuture<'static, CallResult> + Send;
 
 /// A call of a callback. It counts as running while a reference to it exists.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct CallbackCall {
     /// The client whose partitions the callback has been told of.

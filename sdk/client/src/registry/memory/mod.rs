@@ -34,7 +34,8 @@ use super::{
 ///
 /// ```
 /// # tokio::runtime::Builder::new_current_thread().build()?.block_on(async {
-/// use zms_sdk::registry::{MemoryRegistry, port::Registry};
+/// use zms_sdk::testing::MemoryRegistry;
+/// # use zms_sdk_client::registry::port::Registry;
 ///
 /// let client = MemoryRegistry::new();
 /// let operator = client.connect();
@@ -43,7 +44,7 @@ use super::{
 ///
 /// client.disconnect();
 /// assert!(client.read("/zms/topic/orders").await.is_err());
-/// # Ok::<(), zms_sdk::registry::port::RegistryError>(()) })?;
+/// # Ok::<(), zms_sdk::registry::RegistryError>(()) })?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone)]
@@ -85,6 +86,7 @@ impl MemoryRegistry {
 
     /// Returns a weak handle to this client.
     #[cfg(feature = "testing")]
+    #[doc(hidden)]
     pub fn observed(&self) -> impl Fn() -> Option<Self> + Send + Sync + use<> {
         let client = Arc::downgrade(&self.client);
         move || Some(Self { client: client.upgrade()? })

@@ -20,7 +20,7 @@ use crate::registry::{
 /// let guarded = ZooKeeperOptions::new("zk1").digest("ops", "${env:ZK_PASSWORD}").acl(NodeAcl::guarded());
 /// let by_hand: NodeAcl = "auth::cdrwa,digest:audit:Xa3…=:r,ip:10.0.0.0/8:r".parse()?;
 /// # let _ = (guarded, by_hand);
-/// # Ok::<(), zms_sdk::registry::port::RegistryError>(())
+/// # Ok::<(), zms_sdk::registry::RegistryError>(())
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NodeAcl {

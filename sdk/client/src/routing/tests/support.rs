@@ -26,8 +26,6 @@ use crate::{
     util::wait::{eventually, eventually_async},
 };
 
-pub(super) const LIMIT: Duration = Duration::from_secs(120);
-
 /// Lets all pending work run, without reaching the periodic re-read.
 pub(super) async fn settle() {
     tokio::time::sleep(Duration::from_secs(20)).await;

@@ -37,8 +37,9 @@ pub fn names_for(group: &GroupName) -> Result<(TopicName, GroupName), NameError>
     Ok((TopicName::new(&name)?, GroupName::new(&name)?))
 }
 
-/// Returns the partition for a retry that is due after `delay`, by [`DELAYS`].
-fn partition_for(delay: Duration) -> i32 {
+/// Returns the partition for a retry that is due after `delay`, where a topic has too few partitions for a
+/// [`Layout`].
+pub fn partition_for(delay: Duration) -> i32 {
     DELAYS[..PARTITIONS - 1].iter().map(|seconds| i32::from(delay > Duration::from_secs(*seconds))).sum()
 }
 

@@ -47,8 +47,11 @@ const RISKS: [Risk; 11] = [
 /// A retry or dead-letter topic of a group.
 #[derive(Debug, Clone)]
 pub struct FailureTopic {
+    /// The topic's name.
     pub name: TopicName,
+    /// The group whose failed messages it holds.
     pub group: GroupName,
+    /// Whether it holds retries, and not dead letters.
     pub is_retries: bool,
     /// Whether the group's entry names it. Any other topic stays, and is known only to be reported.
     pub(super) is_in_entry: bool,
@@ -58,9 +61,11 @@ pub struct FailureTopic {
 /// A topic that a command covers.
 #[derive(Debug, Clone)]
 pub struct Covered {
+    /// The topic and its group.
     pub topic: FailureTopic,
     /// The cluster in its entry.
     pub cluster: ClusterName,
+    /// How far its migration is.
     pub stage: Stage,
     /// The topics that must still cut over before it starts.
     pub awaited: Vec<TopicName>,
@@ -69,9 +74,13 @@ pub struct Covered {
 /// How far the migration of a [`Covered`] topic is.
 #[derive(Debug, Clone)]
 pub enum Stage {
+    /// It is still on the source.
     NotStarted,
+    /// It is migrating, with this record.
     Running(Box<Record>),
+    /// It has arrived.
     OnTarget,
+    /// Its entry or its record cannot be read.
     Unreadable(MetaError),
 }
 
@@ -121,6 +130,7 @@ impl Covered {
         job
     }
 
+    /// Returns a sentence that says where the topic is.
     pub fn describe(&self) -> String {
         let name = &self.topic.name;
         match &self.stage {

@@ -19,6 +19,7 @@ use crate::{
 /// The retry and dead-letter topics of some parent topics.
 #[derive(Debug, Default)]
 pub struct Selection {
+    /// The topics that migrate with their parents.
     pub covered: Vec<Covered>,
     /// The topics that stay on another cluster, each with a sentence that says why.
     pub staying: Vec<(FailureTopic, String)>,
@@ -274,6 +275,7 @@ impl Position {
     }
 }
 
+/// Returns whether two migrations have the same source and the same target.
 pub fn has_same_route(one: &Record, other: &Record) -> bool {
     one.from == other.from && one.to == other.to
 }

@@ -27,11 +27,13 @@ use crate::migration::{MigrationError, inventory::SCAN_AGE, json, preflight::COM
 pub enum Activity {
     /// Its coordinator has neither a member nor an offset of it. It was deleted, or its offsets have expired.
     Deleted,
+    /// It has offsets, but no member.
     Stopped,
     /// It is a share group, whose members cannot be read.
     Share,
     /// The cluster cannot be read.
     Unknown,
+    /// It has a member.
     Running,
 }
 
@@ -39,9 +41,12 @@ pub enum Activity {
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Reader {
+    /// The topic that it reads.
     #[serde(serialize_with = "json::text")]
     pub topic: TopicName,
+    /// The group's name.
     pub group: String,
+    /// Whether it runs.
     pub activity: Activity,
     /// It has passed records, or retention has deleted some that it had not read.
     pub has_missed: bool,

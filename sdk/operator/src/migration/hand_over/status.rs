@@ -20,13 +20,19 @@ use crate::migration::{
     text::{doctor, first_few, member_name, records},
 };
 
+/// The state of a plain group, as `zmsctl` shows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub enum State {
+    /// It must stay on its cluster, which has records for it or may still get some.
     ReadingSource,
+    /// It can restart on the next cluster.
     Ready,
+    /// It reads the topic's current cluster.
     Moved,
+    /// It has passed records, or they have expired before it read them.
     Missed,
+    /// The facts do not show where it is.
     Unknown,
 }
 
@@ -34,9 +40,12 @@ pub enum State {
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct HandOver {
+    /// The topic that it reads.
     #[serde(serialize_with = "json::text")]
     pub topic: TopicName,
+    /// The group's name.
     pub group: String,
+    /// How far it is.
     pub state: State,
     /// The kind of the detail, for programs.
     #[serde(skip)]
@@ -52,18 +61,23 @@ pub struct HandOver {
     pub unread: Option<u64>,
     /// Where it can continue.
     pub restart: Option<Restart>,
+    /// The state in a sentence, for people.
     pub detail: String,
+    /// What the operator must do, if anything.
     pub remedy: Option<String>,
     /// The steps that precede the remedy, for a group that no migration can hand over.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
 }
 
+/// The place at which a plain group can continue.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Restart {
+    /// The cluster to restart it on.
     #[serde(serialize_with = "json::text")]
     pub cluster: ClusterName,
+    /// That cluster's bootstrap servers.
     pub bootstrap: String,
     /// The first unread offset of each partition.
     pub offsets: Vec<i64>,

@@ -10,11 +10,12 @@ use super::{Preflight, context::Context};
 
 /// One row of a plan.
 #[derive(Debug, Clone, Serialize)]
-#[doc(hidden)]
 pub struct PlannedGroup {
+    /// The group's name.
     pub name: String,
     /// `sdk`, `zms`, `plain`, `share`, or `registered` for a stopped group that is not known to be plain.
     pub client: &'static str,
+    /// Whether it has a member, if that is known.
     pub running: Option<bool>,
     /// The unread offsets, which are counted only for a plain group.
     pub unread: Option<u64>,

@@ -57,7 +57,6 @@ const UNCOMPARED: [&str; 25] = [
 
 /// Returns every topic setting whose effect on a migration has been judged. One test compares them with those
 /// of the default broker, and another with those that `zmsctl`'s deletion guard knows.
-#[doc(hidden)]
 pub fn classified_settings() -> impl Iterator<Item = &'static str> {
     SYNONYMS.into_iter().map(|(name, _)| name).chain(["retention.ms"]).chain(UNCOMPARED)
 }

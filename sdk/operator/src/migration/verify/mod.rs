@@ -72,7 +72,6 @@ impl Migrator {
 
     /// Checks the history copy of the topic's last migration. Returns `None` unless that has copied from
     /// `source`.
-    #[doc(hidden)]
     pub async fn check_history(
         &self,
         topic: &TopicName,
@@ -88,7 +87,6 @@ impl Migrator {
     }
 
     /// Finds the Java clients that may still use the source of the topic's last migration.
-    #[doc(hidden)]
     pub async fn check_java_clients(&self, topic: &TopicName) -> Result<Vec<Check>, MigrationError> {
         let state = self.reader().read(topic).await?;
         Ok(match Migration::new(&self.shared, topic, &state) {

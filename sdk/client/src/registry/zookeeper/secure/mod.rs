@@ -82,6 +82,7 @@ impl ZooKeeper {
     /// # Errors
     /// [`RegistryError::Invalid`] if the identities are missing, overlap, or would lock this connection out.
     /// After [`RegistryError::Unavailable`], some ACLs may have changed.
+    #[doc(hidden)]
     pub async fn secure(
         options: ZooKeeperOptions,
         request: &SecureRequest,
