@@ -14,7 +14,7 @@ configMapGenerator:
 images:
   - name: zmsctl
     newName: registry.example.com/zmsctl
-    newTag: 0.1.5
+    newTag: 0.2.0
   - name: zms-orders
     newName: registry.example.com/zms-orders
-    newTag: 0.1.5
+    newTag: 0.2.0

@@ -9,7 +9,7 @@ import "C"
 
 import "fmt"
 
-const version = "0.1.5"
+const version = "0.2.0"
 
 // The C interface changes between versions, so no call into another version's archive is safe.
 func init() {
