@@ -4,6 +4,7 @@
 //! before it ends.
 //!
 //! Needs clusters `a` and `b`, topic `orders` on one of them, and group `billing`; see `docs/getting-started.md`.
+//! A program of your own needs the SDK's feature `operator`.
 //! Run with `ZMS_ZK=127.0.0.1:2181 cargo run --bin live_migration`. `./dev demo` does the same inside one process.
 
 use std::{error::Error, sync::Arc, time::Duration};
