@@ -117,7 +117,7 @@ impl Admin {
 
     /// Returns a group's entry.
     pub async fn group(&self, name: &GroupName) -> Result<GroupMeta, AdminError> {
-        self.0.group_entry(name).await
+        self.0.group(name).await
     }
 
     /// Adds a group that reads `topic`, on the topic's cluster. `fill` sets its other fields. For a group with

@@ -157,7 +157,7 @@ impl Context {
 
     /// Returns the names of the groups that are registered for a topic.
     pub(crate) async fn groups_of(&self, topic: &TopicName) -> Result<BTreeSet<String>, CommandError> {
-        let mut groups = self.admin().await?.group_entries().await?;
+        let mut groups = self.admin().await?.groups().await?;
         groups.retain(|entry| matches!(&entry.meta, Ok(Some(group)) if group.topic_names().contains(topic)));
         Ok(groups.into_iter().map(|entry| entry.name).collect())
     }

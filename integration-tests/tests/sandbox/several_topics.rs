@@ -268,8 +268,6 @@ async fn edits_check_every_topic() {
     let (admin, ledger) = (sandbox.admin(), GroupName::new("ledger").unwrap());
     let [orders, payments] = TOPICS.map(|topic| TopicName::new(topic).unwrap());
     assert!(matches!(admin.remove_topic(&payments, Safety::Checked).await, Err(AdminError::InUse { .. })));
-    assert!(matches!(admin.group(&ledger).await, Err(AdminError::Unreadable(_))));
-    assert!(admin.inner().groups().await.unwrap()[0].meta.is_err());
 
     sandbox.topic("audits", 1, "b").await.unwrap();
     let elsewhere = set_topics(&sandbox, &["orders", "audits"], Safety::Checked).await;

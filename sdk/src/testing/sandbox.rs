@@ -223,7 +223,7 @@ impl Sandbox {
         self.cluster(to)?;
         let (topic, to) = (TopicName::new(topic)?, ClusterName::new(to)?);
         self.admin.set_topic(&topic, Safety::Forced, |meta| meta.cluster = to.clone()).await?;
-        for group in self.admin.inner().group_entries().await? {
+        for group in self.admin.inner().groups().await? {
             if group.meta.is_ok_and(|meta| meta.is_some_and(|meta| meta.topic_names().contains(&topic))) {
                 let name = GroupName::new(&group.name)?;
                 let switch = |meta: &mut GroupMeta| {

@@ -30,7 +30,7 @@ impl ClientsArgs {
         let all = self.topic.is_empty() && self.group.is_empty();
         if all {
             let topics = admin.topics().await?;
-            let groups = admin.group_entries().await?;
+            let groups = admin.groups().await?;
             self.topic = topics.iter().filter_map(|entry| TopicName::new(&entry.name).ok()).collect();
             self.group = groups.iter().filter_map(|entry| GroupName::new(&entry.name).ok()).collect();
         }

@@ -44,7 +44,7 @@ pub(crate) struct ConsumeArgs {
 impl ConsumeArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let mut interrupt = Interrupt::install()?;
-        if context.admin().await?.group_entry(&self.group).await?.suspend {
+        if context.admin().await?.group(&self.group).await?.suspend {
             let group = &self.group;
             return Err(CommandError::Refused(format!(
                 "group {group} is suspended; `{}` resumes it",

@@ -29,7 +29,7 @@ pub(crate) async fn warn_after_topic_change(context: &Context, topics: &BTreeMap
     if topics.values().all(|topic| topic.left.is_empty()) {
         return;
     }
-    let groups = match async { Ok::<_, CommandError>(context.admin().await?.group_entries().await?) }.await {
+    let groups = match async { Ok::<_, CommandError>(context.admin().await?.groups().await?) }.await {
         Ok(groups) => groups,
         Err(failure) => return warn_unchecked(&failure),
     };

@@ -2,7 +2,7 @@
 
 use zms_core::consumer::retry_topic;
 use zms_core::metadata::{
-    ClusterMeta, Format, GroupMeta, MetaError, PLACEHOLDER_NAMES, TopicMeta,
+    ClusterMeta, Format, GroupMeta, PLACEHOLDER_NAMES, TopicMeta,
     name::{GroupName, TopicName},
     property::{self, Dropped, Scope},
 };
@@ -51,40 +51,19 @@ impl Admin {
         Err(contended::<GroupMeta>(name.as_str()))
     }
 
-    /// Returns a group that has one topic. [`group_entry`](Self::group_entry) returns any group.
-    ///
-    /// # Errors
-    /// [`AdminError::Missing`]; [`AdminError::Unreadable`], including for a group with several topics.
-    pub async fn group(&self, name: &GroupName) -> Result<GroupMeta, AdminError> {
-        Ok(with_one_topic(name.as_str(), self.group_entry(name).await?)?)
-    }
-
     /// Returns a group with any number of topics. [`GroupMeta::per_topic`] lists them with their clusters.
     ///
     /// # Errors
     /// [`AdminError::Missing`], [`AdminError::Unreadable`].
-    pub async fn group_entry(&self, name: &GroupName) -> Result<GroupMeta, AdminError> {
+    pub async fn group(&self, name: &GroupName) -> Result<GroupMeta, AdminError> {
         Ok(self.store.find::<GroupMeta>(name.as_str()).await?.meta)
-    }
-
-    /// Lists all groups, sorted by name. One with several topics is listed as unreadable;
-    /// [`group_entries`](Self::group_entries) reads those too.
-    ///
-    /// # Errors
-    /// [`AdminError::Registry`].
-    pub async fn groups(&self) -> Result<Vec<Entry<GroupMeta>>, AdminError> {
-        let entries = self.group_entries().await?.into_iter().map(|Entry { name, meta }| {
-            let meta = meta.and_then(|meta| meta.map(|meta| with_one_topic(&name, meta)).transpose());
-            Entry { name, meta }
-        });
-        Ok(entries.collect())
     }
 
     /// Lists all groups, with any number of topics, sorted by name.
     ///
     /// # Errors
     /// [`AdminError::Registry`].
-    pub async fn group_entries(&self) -> Result<Vec<Entry<GroupMeta>>, AdminError> {
+    pub async fn groups(&self) -> Result<Vec<Entry<GroupMeta>>, AdminError> {
         self.store.list().await
     }
 
@@ -156,7 +135,7 @@ impl Admin {
     /// Fails if `name` is the group that reads the retry topic of another.
     async fn refuse_if_retry_reader(&self, name: &GroupName) -> Result<(), AdminError> {
         let Some(owner) = retry_topic::group_of(name.as_str()) else { return Ok(()) };
-        let linked = match self.group_entry(&owner).await {
+        let linked = match self.group(&owner).await {
             Ok(entry) => entry.retry_topic.is_some_and(|topic| topic.as_str() == name.as_str()),
             Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => false,
             Err(error) => return Err(error),
@@ -271,12 +250,4 @@ impl Admin {
         }
         Ok(refused)
     }
-}
-
-/// Fails for a group with several topics, of which a caller that reads only the field `topic` would see the first.
-fn with_one_topic(name: &str, meta: GroupMeta) -> Result<GroupMeta, MetaError> {
-    if meta.has_several_topics() {
-        GroupMeta::parse(&GroupMeta::path(name), &meta.encode())?;
-    }
-    Ok(meta)
 }

@@ -69,7 +69,7 @@ impl Admin {
     /// Returns `retry.<group>`, if the group of that name reads it.
     async fn default_retry_topic(&self, group: &GroupName) -> Result<Option<TopicName>, AdminError> {
         let Ok((topic, reader)) = retry_topic::names_for(group) else { return Ok(None) };
-        match self.group_entry(&reader).await {
+        match self.group(&reader).await {
             Ok(entry) => Ok(entry.topic_names().contains(&topic).then_some(topic)),
             Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => Ok(None),
             Err(error) => Err(error),

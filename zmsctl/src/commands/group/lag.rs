@@ -34,7 +34,7 @@ pub(crate) async fn run(
 ) -> Result<View, CommandError> {
     let admin = &context.admin().await?;
     let timeout = context.timeout();
-    let group = admin.group_entry(&name).await?;
+    let group = admin.group(&name).await?;
     if group.broadcast {
         note(&broadcast_notice(&name));
     }

@@ -44,7 +44,7 @@ pub(super) async fn matching(
     if !pattern::has_wildcard(name.as_str()) {
         return Ok(None);
     }
-    let groups = pattern::matching(name.as_str(), admin.group_entries().await?);
+    let groups = pattern::matching(name.as_str(), admin.groups().await?);
     match groups.as_slice() {
         [] => Err(CommandError::Missing(format!("no group matches {name}; `zmsctl group list` shows all"))),
         [only] if only.name == name.as_str() => Ok(None),

@@ -47,7 +47,7 @@ pub(crate) struct GroupListArgs {
 impl GroupListArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = context.admin().await?;
-        let entries = admin.group_entries().await?;
+        let entries = admin.groups().await?;
         let mut entries =
             self.list.select(entries, |group, cluster| group.topic_clusters().contains(&cluster));
         entries.retain(|entry| {

@@ -169,7 +169,7 @@ impl Command {
             Self::Set(args) => Box::pin(args.run(context)).await,
             Self::Java(command) => command.run(admin, EntryName::Group).await,
             Self::Show { name } => {
-                let group = admin.group_entry(&name).await?;
+                let group = admin.group(&name).await?;
                 java_warnings::warn(admin, &name, &group, admin.members(&name).await).await;
                 Ok(View::One(json(name.as_str(), &group)))
             }
@@ -181,7 +181,7 @@ impl Command {
             Self::ResetOffsets(args) => Box::pin(args.run(context)).await,
             Self::Remove { name, force } => {
                 // The removal reports an entry that cannot be read.
-                let before = admin.group_entry(&name).await.ok();
+                let before = admin.group(&name).await.ok();
                 if let Some(before) = &before {
                     warnings::accept_losses(
                         Box::pin(Losses::of_group_change(context, &name, before, None)).await?,

@@ -68,7 +68,7 @@ impl ResetArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = &context.admin().await?;
         let timeout = context.timeout();
-        let group = admin.group_entry(&self.name).await?;
+        let group = admin.group(&self.name).await?;
         if group.broadcast {
             return Err(CommandError::Refused(broadcast_notice(&self.name)));
         }

@@ -67,7 +67,7 @@ async fn create_command(admin: &Admin, topic: &TopicName) -> String {
     let dead_letters_of = topic.as_str().strip_prefix("dlq.").and_then(|group| GroupName::new(group).ok());
     for (role, group) in [(Role::Retries, retries_of), (Role::DeadLetters, dead_letters_of)] {
         if let Some(group) = group
-            && admin.group_entry(&group).await.is_ok()
+            && admin.group(&group).await.is_ok()
         {
             return role.command(&group, topic);
         }

@@ -107,7 +107,7 @@ impl OffsetReader {
         name: &GroupName,
         cluster: Option<&ClusterName>,
     ) -> Result<GroupProgress, CommandError> {
-        let group = self.admin.group_entry(name).await?;
+        let group = self.admin.group(name).await?;
         if group.broadcast {
             return Err(CommandError::Refused(broadcast_notice(name)));
         }

@@ -48,7 +48,7 @@ impl Target {
             }
             Kind::Group => {
                 let name = GroupName::new(name)?;
-                let meta = admin.group_entry(&name).await?;
+                let meta = admin.group(&name).await?;
                 Self::group(admin, name, meta).await
             }
         })

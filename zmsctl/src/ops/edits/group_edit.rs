@@ -92,7 +92,7 @@ impl Addition {
         topic: &TopicName,
         fill: impl Fn(&mut GroupMeta),
     ) -> Result<Self, CommandError> {
-        if let Some(entry) = registered(admin.group_entry(name).await)? {
+        if let Some(entry) = registered(admin.group(name).await)? {
             let mut wanted = entry.clone();
             fill(&mut wanted);
             if wanted == entry && entry.format() == format {
@@ -116,7 +116,7 @@ pub(crate) async fn losses(
     edit: impl Fn(&mut GroupMeta),
 ) -> Result<Losses, CommandError> {
     // The edit itself reports or repairs an entry that cannot be read.
-    let Ok(before) = &context.admin().await?.group_entry(name).await else { return Ok(Losses(Vec::new())) };
+    let Ok(before) = &context.admin().await?.group(name).await else { return Ok(Losses(Vec::new())) };
     let mut after = before.clone();
     edit(&mut after);
     if after.broadcast && !before.broadcast && after.retry_topic.is_some() && !adds_retries {

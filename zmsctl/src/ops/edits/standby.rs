@@ -72,7 +72,7 @@ pub(crate) async fn remove_from_failure_topics(
     let admin = context.admin().await?;
     let has_standby = |link: &Link, entry: &TopicMeta| link.is_in_entry && entry.standby.is_some();
     let found = failure_topics_beside(context, topics, has_standby).await?;
-    let groups = if found.is_empty() { Vec::new() } else { admin.group_entries().await? };
+    let groups = if found.is_empty() { Vec::new() } else { admin.groups().await? };
     for name in &found {
         let groups = groups.iter().filter_map(|entry| entry.meta.as_ref().ok()?.as_ref());
         let users =

@@ -61,8 +61,7 @@ pub(crate) async fn unswitched_groups(
     topics: &[TopicName],
     cluster: &ClusterName,
 ) -> Result<Vec<UnswitchedGroup>, AdminError> {
-    let groups =
-        admin.group_entries().await?.into_iter().filter_map(|entry| Some((entry.name, entry.meta.ok()??)));
+    let groups = admin.groups().await?.into_iter().filter_map(|entry| Some((entry.name, entry.meta.ok()??)));
     let groups =
         groups.flat_map(|(name, group)| group.per_topic().into_iter().map(move |view| (name.clone(), view)));
     let unswitched = groups.filter(|(_, group)| group.cluster != *cluster && topics.contains(&group.topic));

@@ -105,7 +105,7 @@ pub(crate) struct Users {
 impl Users {
     pub(super) async fn read(admin: &Admin) -> Result<Self, Problem> {
         let mut users = Self::default();
-        let entries = admin.group_entries().await?;
+        let entries = admin.groups().await?;
         let readable =
             entries.iter().filter_map(|it| Some((it.name.as_str(), it.meta.as_ref().ok()?.as_ref()?)));
         for LinkedGroup { name, links, .. } in group_links::read(admin, readable).await? {

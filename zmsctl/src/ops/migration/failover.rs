@@ -80,7 +80,7 @@ async fn topics_that_would_leave(
 ) -> Result<Vec<TopicName>, CommandError> {
     let admin = context.admin().await?;
     let entry = admin.topic(dead_letters).await?;
-    let topics = match admin.group_entry(group).await {
+    let topics = match admin.group(group).await {
         Err(AdminError::Missing { .. }) => return Ok(Vec::new()),
         group => group?.topic_names(),
     };

@@ -64,8 +64,7 @@ impl Snapshot {
             migrations.extend(meta.map(|meta| Entry { name, meta }));
         }
         let admin = Admin::new(registry.clone());
-        let (clusters, topics, groups) =
-            tokio::join!(admin.clusters(), admin.topics(), admin.group_entries());
+        let (clusters, topics, groups) = tokio::join!(admin.clusters(), admin.topics(), admin.groups());
         let snapshot = Self {
             migrations: migrations.into(),
             clusters: permitted(path::CLUSTERS, clusters, &mut refusals)?.unwrap_or_default().into(),

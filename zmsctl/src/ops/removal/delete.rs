@@ -183,7 +183,7 @@ impl Deletion {
 
 async fn check_users(admin: &Admin, topic: &TopicName, is_registered: bool) -> Result<Check, AdminError> {
     let mut users = Vec::new();
-    for entry in admin.group_entries().await? {
+    for entry in admin.groups().await? {
         let meta = entry.meta.map_err(AdminError::Unreadable)?;
         let takes_dead_letters = topic.as_str().strip_prefix("dlq.") == Some(&entry.name);
         let links = |group: &_| Role::ALL.iter().any(|role| role.topic_of(group) == Some(topic));

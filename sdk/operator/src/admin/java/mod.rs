@@ -91,7 +91,7 @@ impl Admin {
         let route = match entry {
             EntryName::Cluster(name) => return self.check_java_cluster(name).await,
             EntryName::Topic(name) => JavaRoute::topic(name, &self.topic(name).await?),
-            EntryName::Group(name) => JavaRoute::group(name, &self.group_entry(name).await?),
+            EntryName::Group(name) => JavaRoute::group(name, &self.group(name).await?),
         };
         let mut checks = Vec::new();
         if let Some(fault) = route.fault {

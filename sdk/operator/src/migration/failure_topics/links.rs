@@ -47,7 +47,7 @@ pub(in crate::migration) async fn topics(
 /// Reads the entry again, because the cache lacks the keys that ZMS's console has erased.
 async fn read(shared: &Shared, group: GroupName) -> Result<(GroupName, GroupLinks), RegistryError> {
     let admin = Admin::new(Arc::clone(&shared.registry));
-    let links = async { admin.group_links(&group, &admin.group_entry(&group).await?).await };
+    let links = async { admin.group_links(&group, &admin.group(&group).await?).await };
     match links.await {
         Ok(links) => Ok((group, links)),
         Err(AdminError::Registry(error)) => Err(error),

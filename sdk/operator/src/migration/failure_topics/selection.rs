@@ -228,9 +228,9 @@ impl<'a> Selector<'a> {
     ) -> Result<Option<(String, TopicName)>, AdminError> {
         let mut users = Vec::new();
         if topic.is_retries {
-            users.push((topic.group.to_string(), self.admin.group_entry(&topic.group).await?.topic_names()));
+            users.push((topic.group.to_string(), self.admin.group(&topic.group).await?.topic_names()));
         } else {
-            for entry in self.groups.get_or_try_init(|| self.admin.group_entries()).await? {
+            for entry in self.groups.get_or_try_init(|| self.admin.groups()).await? {
                 if let Ok(Some(group)) = &entry.meta
                     && group.dead_letter_topic.as_ref() == Some(&topic.name)
                 {

@@ -169,7 +169,7 @@ impl RetryTopic {
 impl Reader {
     async fn read(context: &Context, topic: &TopicName) -> Result<Self, CommandError> {
         let name = GroupName::new(topic.as_str())?;
-        let entry = match context.admin().await?.group_entry(&name).await {
+        let entry = match context.admin().await?.group(&name).await {
             Err(AdminError::Missing { .. }) => None,
             entry => entry?.for_topic(topic),
         };

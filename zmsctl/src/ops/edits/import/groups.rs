@@ -149,7 +149,7 @@ impl Import<'_> {
         if self.add(self.admin.add_group(&name, self.format, first, fill)).await? {
             return Ok(Some(Outcome::Added(topics.into_iter().map(str::to_owned).collect())));
         }
-        Ok(Some(self.registered_group(&self.admin.group_entry(&name).await?, &topics)))
+        Ok(Some(self.registered_group(&self.admin.group(&name).await?, &topics)))
     }
 
     fn reason_to_leave_out(

@@ -99,7 +99,7 @@ impl Search {
             return Ok(topic.clone());
         }
         // The letters of a group can outlast its entry.
-        let links = match admin.group_entry(&self.group).await {
+        let links = match admin.group(&self.group).await {
             Ok(group) => admin.group_links(&self.group, &group).await?.dead_letters,
             Err(AdminError::Missing { .. } | AdminError::Unreadable(_)) => Vec::new(),
             Err(error) => return Err(error.into()),

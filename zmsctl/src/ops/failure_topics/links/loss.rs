@@ -120,7 +120,7 @@ impl Losses {
         let namesake = retry_topic::group_of(topic.as_str());
         let role_in =
             |group: &GroupMeta| Role::ALL.into_iter().find(|role| role.topic_of(group) == Some(topic));
-        let mut groups = failures::readable(&admin.group_entries().await?);
+        let mut groups = failures::readable(&admin.groups().await?);
         groups.retain(|(name, group)| role_in(group).is_some() || namesake.as_ref() == Some(name));
         let mut losses = Self::default();
         if groups.is_empty() {

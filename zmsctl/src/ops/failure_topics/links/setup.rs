@@ -156,8 +156,8 @@ impl SetUp {
         if let Some(found) = found {
             self.warnings.extend(self.check_settings(role, found, entry.is_some())?);
         }
-        let lacks_reader = role == Role::Retries
-            && registered(inspection.admin.group_entry(&reader_of(topic)?).await)?.is_none();
+        let lacks_reader =
+            role == Role::Retries && registered(inspection.admin.group(&reader_of(topic)?).await)?.is_none();
         let standby = standby.filter(|_| entry.is_none_or(|entry| entry.standby.is_none()));
         let needed = [
             found.is_none().then_some((ActionKind::Create(role), cluster)),
@@ -318,7 +318,7 @@ impl Link<'_> {
             Some(before) => admin.group_links(group.name, before).await?.dead_letters,
             None => Vec::new(),
         };
-        let entries = admin.group_entries().await?;
+        let entries = admin.groups().await?;
         let mut linked = entries.iter().filter_map(|it| role.topic_of(it.meta.as_ref().ok()?.as_ref()?));
         if own.iter().any(|link| link.topic == *topic) || linked.any(|other| other == topic) {
             return Ok(());
@@ -355,7 +355,7 @@ impl Link<'_> {
             );
         }
         let reader = reader_of(topic)?;
-        let reader_entry = registered(admin.group_entry(&reader).await)?;
+        let reader_entry = registered(admin.group(&reader).await)?;
         if let Some(fault) = reader_entry.as_ref().and_then(|entry| reader_fault(topic, entry)) {
             return Err(self.refusal(&fault));
         }
@@ -401,7 +401,7 @@ impl Link<'_> {
 /// Returns the group whose entry names `topic` as its retry topic.
 async fn retry_owner(inspection: &Inspection<'_>, topic: &str) -> Result<Option<GroupName>, AdminError> {
     let Some(owner) = retry_topic::group_of(topic) else { return Ok(None) };
-    let entry = registered(inspection.admin.group_entry(&owner).await)?;
+    let entry = registered(inspection.admin.group(&owner).await)?;
     Ok(entry.is_some_and(|entry| entry.retry_topic.is_some()).then_some(owner))
 }
 

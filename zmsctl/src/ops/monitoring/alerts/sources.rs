@@ -72,7 +72,7 @@ impl Sources {
     async fn check_groups(admin: &Admin, rules: &[Rule]) -> Result<(), CommandError> {
         for rule in rules.iter().filter(|rule| matches!(rule.metric, Metric::Lag | Metric::Age)) {
             let Ok(name) = GroupName::new(&rule.name) else { continue };
-            if admin.group_entry(&name).await.is_ok_and(|group| group.broadcast) {
+            if admin.group(&name).await.is_ok_and(|group| group.broadcast) {
                 let instead = format!("watch failures({name}) or rate({name}) instead");
                 return Err(CommandError::Refused(format!("{rule}: {}; {instead}", broadcast_notice(&name))));
             }

@@ -65,7 +65,7 @@ impl WildcardRule {
                 .map(|it| it.name)
                 .collect());
         }
-        let mut groups = pattern::matching(wanted, admin.group_entries().await?);
+        let mut groups = pattern::matching(wanted, admin.groups().await?);
         if matches!(self.rule.metric, Metric::Lag | Metric::Age) {
             groups.retain(|entry| !matches!(&entry.meta, Ok(Some(group)) if group.broadcast));
         }

@@ -57,7 +57,7 @@ impl Collectors {
 
     async fn lag(&self, name: &GroupName) -> Result<Value, CommandError> {
         let admin = self.admin().await?;
-        let group = admin.group_entry(name).await?;
+        let group = admin.group(name).await?;
         if group.broadcast {
             return Ok(json!({ "partitions": [], "problems": [broadcast_notice(name)] }));
         }

@@ -27,7 +27,7 @@ impl Collectors {
         &self,
         counter: &mut Option<Counter>,
     ) -> Result<BTreeMap<String, GroupFailures>, CommandError> {
-        let groups = failures::readable(&self.admin().await?.group_entries().await?);
+        let groups = failures::readable(&self.admin().await?.groups().await?);
         // The first count does not wait for a second probe.
         let skipped: &[_] = if counter.is_none() { &[Down, Failing] } else { &[Down] };
         let counter = match counter {

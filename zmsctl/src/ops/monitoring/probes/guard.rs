@@ -66,7 +66,7 @@ impl CommitGuard {
 /// Warns about the other registered groups of the topic.
 pub(crate) async fn warn_of_other_groups(admin: &Admin, probes: &Probes, note: fn(&str)) {
     let topic = &probes.topic;
-    let groups = match admin.group_entries().await {
+    let groups = match admin.groups().await {
         Ok(groups) => groups,
         Err(error) => {
             return note(&format!("warning: other groups of topic {topic} may receive the probes: {error}"));

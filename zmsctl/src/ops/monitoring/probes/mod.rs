@@ -74,7 +74,7 @@ impl Probes {
     async fn check(&self, admin: &Admin, note: fn(&str)) -> Result<GroupMeta, CommandError> {
         let (topic, group) = (&self.topic, &self.group);
         admin.topic(topic).await?;
-        let meta = admin.group_entry(group).await?;
+        let meta = admin.group(group).await?;
         if meta.has_several_topics() {
             return Err(CommandError::Refused(format!(
                 "group {group} has several topics, whose messages the check would consume; add a dedicated \

@@ -30,7 +30,7 @@ impl Snapshot {
     /// Observes the readable entries whose names contain `filter`.
     pub(crate) async fn collect(sampler: &mut Sampler, filter: &str) -> Result<Self, CommandError> {
         let admin = sampler.admin();
-        let (topics, groups) = (admin.topics().await?, admin.group_entries().await?);
+        let (topics, groups) = (admin.topics().await?, admin.groups().await?);
         let group_topics = groups.iter().filter_map(|entry| {
             let topics = entry.meta.as_ref().ok()?.as_ref()?.topic_names();
             Some((entry.name.clone(), topics.iter().map(ToString::to_string).collect()))
