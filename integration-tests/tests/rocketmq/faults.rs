@@ -6,7 +6,6 @@ use futures_util::future::join_all;
 use rustix::process::Signal;
 use zms_core::migration::failover::Writes;
 use zms_integration_tests::{
-    cli::{assert_contains, check},
     deployment::{Pace, Workload},
     guarantees::Check,
     recorder::Recorder,
@@ -19,7 +18,7 @@ use zms_sdk::{
 };
 use zms_sdk_client::engine::migration::MigrationEngine;
 
-use crate::site::{Site, add_rocketmq, join, numbered, on_each_version, prepare, shared, spec_of};
+use crate::site::{Site, join, numbered, on_each_version, prepare, shared, spec_of};
 
 #[test]
 fn nothing_acknowledged_is_lost_when_a_broker_or_the_name_server_is_killed() {

@@ -5,6 +5,9 @@ use zms_core::migration::{Write, WriteOp, Written};
 use super::port::{Op, Registry, RegistryError};
 
 /// Applies a write as one transaction.
+///
+/// # Errors
+/// Fails if a condition of the write no longer holds, or the request fails.
 pub async fn commit(registry: &dyn Registry, write: Write) -> Result<(), RegistryError> {
     registry.commit(write.ops.into_iter().map(op).collect()).await
 }
@@ -12,6 +15,9 @@ pub async fn commit(registry: &dyn Registry, write: Write) -> Result<(), Registr
 /// Returns whether a node still has `version`, or is still missing if that is `None`.
 ///
 /// The leader answers a check, whereas a read from a lagging follower could confirm an outdated version.
+///
+/// # Errors
+/// Fails if a request to the registry fails.
 pub async fn is_current(
     registry: &dyn Registry,
     path: String,

@@ -30,6 +30,9 @@ struct KnownCluster {
 impl SecurityGuard {
     /// Like [`restore`], but a cluster that has lost its `security.protocol` retains its previous settings. Its new
     /// bootstrap servers still apply. `saved` yields the entry that an earlier process used.
+    ///
+    /// # Errors
+    /// [`ReadError`] if the settings of the entry are unknown.
     pub async fn restore(
         &self,
         registry: &dyn Registry,

@@ -64,6 +64,9 @@ impl RestoredEntry {
 
 /// Completes the `node` that was read at `path`. Makes no request unless it is an entry that the console may have
 /// written. If the entry changes meanwhile, the result may be its later state.
+///
+/// # Errors
+/// [`ReadError`] if the entry depends on a backup that cannot be read.
 pub async fn restore(
     registry: &dyn Registry,
     path: &str,
@@ -101,6 +104,9 @@ pub async fn restore(
 }
 
 /// Reads the backup of `entry`, which was parsed from `node`.
+///
+/// # Errors
+/// [`ReadError`] if the backup cannot be read.
 pub async fn read_backup(
     registry: &dyn Registry,
     path: &str,

@@ -22,6 +22,9 @@ pub struct BackupWrites {
 
 impl BackupWrites {
     /// Adds the backups to `ops`. May create empty nodes, which count as absent, and restrict the ACLs of backups.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails.
     pub async fn prepare(registry: &dyn Registry, ops: Vec<Op>) -> Result<Self, RegistryError> {
         let extended: Vec<_> = ops.into_iter().map(|op| with_backup(registry, op)).collect();
         Ok(Self { ops: stream::iter(extended).buffered(PIPELINED).try_concat().await? })

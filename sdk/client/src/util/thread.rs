@@ -10,6 +10,9 @@ use std::{
 ///
 /// glibc's `pthread_detach` reads the thread's descriptor after it has allowed the thread to free it (glibc
 /// bug 19951). The thread therefore does not exit until it has been detached.
+///
+/// # Errors
+/// Fails if the operating system cannot start a thread.
 pub fn spawn_detached(name: impl Into<String>, work: impl FnOnce() + Send + 'static) -> io::Result<Thread> {
     let (_is_detaching, detached) = mpsc::sync_channel::<()>(0);
     let handle = Builder::new().name(name.into()).spawn(move || {

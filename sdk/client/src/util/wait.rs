@@ -15,6 +15,9 @@ const BLOCKING_LIMIT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(1);
 
 /// Waits until `probe` finds a value, and returns it. `what` appears in the failure message.
+///
+/// # Panics
+/// If the time runs out.
 pub async fn eventually_some<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let polling = async {
         loop {
@@ -46,11 +49,17 @@ pub fn until(condition: impl FnMut() -> bool) -> impl Future<Output = ()> {
 }
 
 /// Waits for `future`, and returns its output.
+///
+/// # Panics
+/// If the time runs out.
 pub async fn within<T>(limit: Duration, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(limit, future).await.unwrap_or_else(|_| panic!("not within {limit:?}"))
 }
 
 /// Blocks until `condition` returns `true`.
+///
+/// # Panics
+/// If the time runs out.
 #[track_caller]
 pub fn await_that(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + BLOCKING_LIMIT;

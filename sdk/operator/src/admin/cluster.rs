@@ -135,6 +135,9 @@ impl Admin {
     }
 
     /// Fails if a topic is migrating from or to the cluster. Its clients need both entries until the end.
+    ///
+    /// # Errors
+    /// [`AdminError::Moving`], or the failure to read a migration record.
     pub async fn refuse_if_migrating(&self, name: &ClusterName) -> Result<(), AdminError> {
         let topics = self.store.registry.children(MIGRATIONS).await?.unwrap_or_default();
         let reads = stream::iter(topics).map(|topic| async move {

@@ -137,6 +137,9 @@ impl LiveClient {
 
 impl Admin {
     /// Lists the clients whose topic or group has no entry.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn unlisted_clients(&self) -> Result<Vec<LiveClient>, AdminError> {
         let names = self.store.registry.children(path::UNLISTED).await?.unwrap_or_default();
         self.store.clients_under(path::UNLISTED, names).await
@@ -144,6 +147,9 @@ impl Admin {
 
     /// Returns the stray clients among the producers of `topic`, or among its consumers in `group`, and
     /// whether any other client is registered there.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn stray_clients(
         &self,
         topic: &TopicName,

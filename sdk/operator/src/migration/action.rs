@@ -97,6 +97,9 @@ impl Migrator {
 
     /// Applies [`MigrationOptions::await_producers`] to the topic's running migration. A source that is
     /// already fenced stays so.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn update_wait(
         &self,
         topic: &TopicName,

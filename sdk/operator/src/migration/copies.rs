@@ -38,6 +38,9 @@ pub enum ReopenOutcome {
 impl Migrator {
     /// Records that the topic on `cluster` is ours. On brokers without topic ids, the note also covers a
     /// later topic of that name, until a retirement replaces it.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn adopt(&self, topic: &TopicName, cluster: &ClusterName) -> Result<(), MigrationError> {
         let name = topic.clone();
         let id =
@@ -55,6 +58,9 @@ impl Migrator {
     }
 
     /// Stores a note in the topic's record. Fails while a migration runs, whose coordinator owns the record.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn note_copy(
         &self,
         topic: &TopicName,

@@ -136,6 +136,9 @@ impl Migrator {
     }
 
     /// Like [`preflight`](Self::preflight), for a caller that checks the retry and dead-letter topics itself.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn preflight_alone(
         &self,
         topic: &TopicName,

@@ -116,6 +116,9 @@ pub struct Presences(BTreeMap<String, Vec<Presence>>);
 impl Presences {
     /// Reads the processes of one subject, or of all. Read them after the migration records, because a
     /// coordinator shows itself before it starts a migration.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn read(registry: &SharedRegistry, only: Option<Subject<'_>>) -> Result<Self, RegistryError> {
         let only = only.map(|subject| subject.to_string());
         let names = registry.children(PARENT).await?.unwrap_or_default();

@@ -37,6 +37,7 @@ pub(super) struct Send {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(super) struct Producer {
     pub(super) java: bool,
     /// A Java client that reads its route before it sets its watch and registers.

@@ -29,6 +29,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 impl Selection {
     /// Returns the dry run of each [unfinished](Self::unfinished) topic, in their order.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn preflight(
         &self,
         migrator: &Migrator,

@@ -54,6 +54,9 @@ enum Verdict {
 
 impl Selection {
     /// Selects for the migration of `parents` to `to`, which may have started.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn for_target(
         migrator: &Migrator,
         parents: &[TopicName],
@@ -63,6 +66,9 @@ impl Selection {
     }
 
     /// Selects for the running or last migration of `parent`.
+    ///
+    /// # Errors
+    /// Fails if a request to the registry fails, or a node that it needs cannot be read.
     pub async fn of_last_migration(migrator: &Migrator, parent: &TopicName) -> Result<Self, AdminError> {
         Selector::new(migrator, std::slice::from_ref(parent), None).select(migrator).await
     }

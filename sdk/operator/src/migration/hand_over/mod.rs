@@ -68,11 +68,17 @@ pub enum Claim {
 impl Migrator {
     /// Returns the state of each plain group of a topic that has migrated or is migrating. It stores
     /// a group only if it has lost offsets or records, or has returned to a former copy.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn hand_overs(&self, topic: &TopicName) -> Result<Vec<HandOver>, MigrationError> {
         Inquiry::new(&self.shared.patient_once(), topic).states().await
     }
 
     /// Stores the progress of the topic's plain groups, and commits the start offsets that are due.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn update_hand_overs(&self, topic: &TopicName) -> Result<(), MigrationError> {
         Inquiry::new(&self.shared.patient(), topic).update().await
     }
@@ -80,6 +86,9 @@ impl Migrator {
     /// Updates the plain groups if this process may write the registry, and returns their states. With
     /// `searches`, it also looks for further groups on the cluster that the topic has left, and returns the
     /// reasons why some may be missing.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn follow_hand_overs(
         &self,
         topic: &TopicName,
@@ -98,6 +107,9 @@ impl Migrator {
     }
 
     /// Like [`follow_hand_overs`](Self::follow_hand_overs), and reads no other group.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn follow_groups(
         &self,
         topic: &TopicName,
@@ -108,6 +120,9 @@ impl Migrator {
     }
 
     /// Lists the topics that remember a plain group or a share group.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn topics_with_plain_groups(&self) -> Result<Vec<TopicName>, MigrationError> {
         let registry = &self.shared.registry;
         let has_group = |name: String| async move {
@@ -124,12 +139,18 @@ impl Migrator {
     }
 
     /// Returns the groups that an interrupted growth has left without offsets on its new partitions.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn groups_owed_offsets(&self, topic: &TopicName) -> Result<Vec<String>, MigrationError> {
         let due = Inquiry::new(&self.shared, topic).owed_by_growth().await?;
         Ok(due.into_iter().flat_map(|it| it.value.groups).collect())
     }
 
     /// Returns the claims on a copy by group. For a group without one, its committed offsets decide.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn plain_claims(
         &self,
         topic: &TopicName,
@@ -152,6 +173,9 @@ impl Migrator {
     }
 
     /// Notes for each plain group that the former copy on `cluster` has been deleted.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn forget_plain_claims(
         &self,
         topic: &TopicName,
@@ -165,6 +189,9 @@ impl Migrator {
 
     /// Gives up the records that a plain group has not read. Returns its state before that, or `None` if the
     /// topic has no such group.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn dismiss(&self, topic: &TopicName, group: &str) -> Result<Option<HandOver>, MigrationError> {
         let shared = &self.shared.patient();
         store::remove_damaged::<PlainGroup>(shared, topic, group).await?;
@@ -195,6 +222,9 @@ impl Migrator {
     }
 
     /// Returns the topics of each plain group on `cluster` that has several, including its internal ones.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn plain_families(&self, cluster: &ClusterName) -> Result<Vec<Vec<TopicName>>, MigrationError> {
         let shared = &self.shared.patient();
         let scan = shared.scans.get(&shared.clusters, cluster, Duration::ZERO).await;
@@ -211,6 +241,9 @@ impl Migrator {
 
     /// Returns the plain groups of `topics` whose names `selects` accepts, and the reasons why some may be
     /// missing.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn plain_readers(
         &self,
         topics: &[TopicName],
@@ -234,6 +267,9 @@ impl Migrator {
     }
 
     /// Like [`dismiss`](Self::dismiss), for several groups of [`plain_readers`](Self::plain_readers).
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn dismiss_all(&self, topic: &TopicName, groups: Vec<String>) -> Result<(), MigrationError> {
         let shared = &self.shared.patient();
         let inquiry = dismissal::searching(shared, topic).await?.only_groups(groups.clone());
@@ -243,6 +279,9 @@ impl Migrator {
     }
 
     /// Returns those of a cluster's share groups and streams groups without offsets that may read any topic.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn groups_of_unknown_topics(
         &self,
         cluster: &ClusterName,
@@ -253,6 +292,9 @@ impl Migrator {
 
     /// Returns the share groups that may not have read a copy. They are those that the topic has left behind,
     /// and those of `listed`, the cluster's own, that no operator has dismissed.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn share_claims(
         &self,
         topic: &TopicName,

@@ -144,7 +144,8 @@ async fn existing_target(context: &Context<'_>) -> Vec<Check> {
             checks.push(Check::block(NAME, detail, delete_target(context).await));
         }
         Err(reason) => {
-            checks.push(Check::block(NAME, reason, doctor(target)).because(Cause::FailedRead(target.clone())))
+            checks
+                .push(Check::block(NAME, reason, doctor(target)).because(Cause::FailedRead(target.clone())));
         }
     }
     if checks.is_empty()

@@ -72,6 +72,9 @@ impl Migrator {
 
     /// Checks the history copy of the topic's last migration. Returns `None` unless that has copied from
     /// `source`.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn check_history(
         &self,
         topic: &TopicName,
@@ -87,6 +90,9 @@ impl Migrator {
     }
 
     /// Finds the Java clients that may still use the source of the topic's last migration.
+    ///
+    /// # Errors
+    /// Fails if the registry or a cluster that it needs cannot be read or written.
     pub async fn check_java_clients(&self, topic: &TopicName) -> Result<Vec<Check>, MigrationError> {
         let state = self.reader().read(topic).await?;
         Ok(match Migration::new(&self.shared, topic, &state) {
