@@ -41,9 +41,9 @@ use crate::{ClusterName, GroupName, TopicName};
 /// changes an entry is called again after a concurrent write.
 ///
 /// # Errors
-/// Each method fails if the registry is unavailable, or if an entry that it needs is missing or unreadable. An
-/// edit also fails if its result is invalid, or conflicts with a running migration. With [`Safety::Checked`]
-/// it fails if it could disrupt a running service.
+/// Each method fails if the registry is unavailable, or if an entry that it needs is missing or unreadable.
+/// An edit also fails if its result is invalid, or conflicts with a running migration. With
+/// [`Safety::Checked`] it fails if it could disrupt a running service.
 #[derive(Debug, Clone)]
 pub struct Admin(inner::Admin);
 
@@ -120,8 +120,8 @@ impl Admin {
         self.0.group(name).await
     }
 
-    /// Adds a group that reads `topic`, on the topic's cluster. `fill` sets its other fields. For a group with
-    /// several topics, use [`Format::Json`] and call [`GroupMeta::set_topics`] in `fill`.
+    /// Adds a group that reads `topic`, on the topic's cluster. `fill` sets its other fields. For a group
+    /// with several topics, use [`Format::Json`] and call [`GroupMeta::set_topics`] in `fill`.
     pub async fn add_group(
         &self,
         name: &GroupName,

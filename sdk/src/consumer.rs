@@ -1,14 +1,14 @@
 //! Consuming messages by group name.
 //!
-//! A [`Subscription`] joins its consumer group on the cluster that the group's route names. A poll loop reads that
-//! cluster and never waits for a handler, while a pool of workers calls the handler. [`Ordering`] selects which
-//! messages are handled sequentially: those of a partition, those of a key, or none.
+//! A [`Subscription`] joins its consumer group on the cluster that the group's route names. A poll loop reads
+//! that cluster and never waits for a handler, while a pool of workers calls the handler. [`Ordering`]
+//! selects which messages are handled sequentially: those of a partition, those of a key, or none.
 //!
-//! Delivery is at least once. An offset is committed only when every earlier message is done, skipped by the retry
-//! policy, or acknowledged by the dead-letter topic.
+//! Delivery is at least once. An offset is committed only when every earlier message is done, skipped by the
+//! retry policy, or acknowledged by the dead-letter topic.
 //!
-//! When the route changes to another cluster, the subscription first drains the old cluster. It then starts on the new
-//! one at the first message that the group has not handled.
+//! When the route changes to another cluster, the subscription first drains the old cluster. It then starts
+//! on the new one at the first message that the group has not handled.
 
 #[doc(inline)]
 pub use zms_sdk_client::consumer::{

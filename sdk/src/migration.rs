@@ -1,8 +1,9 @@
-//! Migrates topics between clusters while services keep producing and consuming. Needs the feature `operator`.
+//! Migrates topics between clusters while services keep producing and consuming. Needs the feature
+//! `operator`.
 //!
-//! A migration is a record in the registry. [`Migrator`] runs its coordinator inside your process, so there is
-//! no server to deploy. If the process dies, another one can [resume](Migrator::resume) the migration, and so
-//! can `zmsctl`. Drains, failovers and the growth of a topic need `zmsctl`.
+//! A migration is a record in the registry. [`Migrator`] runs its coordinator inside your process, so there
+//! is no server to deploy. If the process dies, another one can [resume](Migrator::resume) the migration, and
+//! so can `zmsctl`. Drains, failovers and the growth of a topic need `zmsctl`.
 //!
 //! ```no_run
 //! use std::sync::Arc;

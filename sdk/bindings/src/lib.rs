@@ -2,7 +2,8 @@
 //!
 //! No thread of the SDK calls into the other language. An operation starts without blocking, and its result
 //! goes to an [`Events`] queue, whose socket the other language waits for. Handlers run on that language's
-//! own threads or tasks, each of which drives an [`ExternalWorker`](zms_sdk_client::consumer::ExternalWorker).
+//! own threads or tasks, each of which drives an
+//! [`ExternalWorker`](zms_sdk_client::consumer::ExternalWorker).
 
 mod assignment;
 mod client;

@@ -1,9 +1,9 @@
 //! Runs migrations in the foreground, for `topic migrate`, `topic grow`, `cluster drain`, `pool rebalance`
 //! and `migrate`.
 //!
-//! The protocol and its coordinator are in [`zms_sdk_operator::migration`]. This module parses the [`options`], runs
-//! the coordinator under a [`mod@monitor`] that shows its progress on a [`display`], and prints the final
-//! [`report`].
+//! The protocol and its coordinator are in [`zms_sdk_operator::migration`]. This module parses the
+//! [`options`], runs the coordinator under a [`mod@monitor`] that shows its progress on a [`display`], and
+//! prints the final [`report`].
 
 mod display;
 mod drain_display;

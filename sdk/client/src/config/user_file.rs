@@ -8,7 +8,8 @@ use std::{
 
 use zms_core::text;
 
-/// Reads and [decodes](text::decode) a file of at most `limit` bytes. Errors never quote the content. Blocking.
+/// Reads and [decodes](text::decode) a file of at most `limit` bytes. Errors never quote the content.
+/// Blocking.
 pub(crate) fn read_text(path: &Path, limit: u64) -> io::Result<String> {
     let mut bytes = Vec::new();
     if File::open(expand_home(path)?)?.take(limit + 1).read_to_end(&mut bytes)? as u64 > limit {

@@ -179,12 +179,12 @@ pub trait ConsumerClient: ConsumerControl + Send {
         into: &mut Vec<Records>,
     ) -> Result<(), EngineError>;
 
-    /// Makes the client call `waker` whenever [`poll`](Self::poll) or [`poll_commit`](Self::poll_commit) may have
-    /// something new to do, also because a partition was resumed or a poll has left events unserved.
+    /// Makes the client call `waker` whenever [`poll`](Self::poll) or [`poll_commit`](Self::poll_commit) may
+    /// have something new to do, also because a partition was resumed or a poll has left events unserved.
     ///
-    /// After a poll without records or an error, the client is not polled until it does so, or for up to 250 ms.
-    /// It needs no thread meanwhile. The waker does not block, and may be called on any thread and under the
-    /// client's locks.
+    /// After a poll without records or an error, the client is not polled until it does so, or for up to 250
+    /// ms. It needs no thread meanwhile. The waker does not block, and may be called on any thread and under
+    /// the client's locks.
     fn set_waker(&mut self, waker: Waker);
 
     /// Tells the client how many bytes of polled records are not handled yet, and the partitions of each

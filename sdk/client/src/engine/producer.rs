@@ -26,7 +26,8 @@ pub enum Outcome {
     },
     /// The record was not persisted, so it is safe to send again.
     NotSent(EngineError),
-    /// The broker rejected the record permanently. The message is returned so that it can be sent to another cluster.
+    /// The broker rejected the record permanently. The message is returned so that it can be sent to another
+    /// cluster.
     Returned(EngineError, Box<Message>),
     /// The record may have been persisted.
     Unknown(EngineError),
@@ -49,19 +50,23 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     fn capabilities(&self) -> Capabilities;
 
     /// Enqueues a block's records in order without blocking, and returns the indices of the refused ones in
-    /// order. Records of one partition are sent in call order. A client that has failed or closed refuses all.
+    /// order. Records of one partition are sent in call order. A client that has failed or closed refuses
+    /// all.
     ///
-    /// The client must [report](RecordBlock::complete) every record that it accepts, or its sender waits forever.
+    /// The client must [report](RecordBlock::complete) every record that it accepts, or its sender waits
+    /// forever.
     fn produce_block(&self, topic: &TopicName, block: &Arc<dyn RecordBlock>) -> Vec<(usize, EngineError)>;
 
-    /// Returns the blocks that match `wanted`, in the order in which they were enqueued. The caller takes their
-    /// records back, and ignores any report for them. The client may still send them.
+    /// Returns the blocks that match `wanted`, in the order in which they were enqueued. The caller takes
+    /// their records back, and ignores any report for them. The client may still send them.
     fn recall_blocks(&self, wanted: &dyn Fn(&dyn RecordBlock) -> bool) -> Vec<Arc<dyn RecordBlock>>;
 
-    /// Stops sending the blocks that the caller has [taken back](RecordBlock::is_recalled), if the engine can.
+    /// Stops sending the blocks that the caller has [taken back](RecordBlock::is_recalled), if the engine
+    /// can.
     fn withhold_recalled(&self);
 
-    /// Has the client send `block` within about a millisecond, on another thread. Returns `false` if the client will not.
+    /// Has the client send `block` within about a millisecond, on another thread. Returns `false` if the
+    /// client will not.
     fn stage(&self, block: Arc<dyn StagedBlock>) -> bool;
 
     /// Lets the client skip `linger.ms` while waiting gathers no records. The SDK calls it once, before the
@@ -90,7 +95,8 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// [`EngineError`]. Only [`FailureKind::Unreachable`] means that the cluster is down.
     fn ping(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 
-    /// Blocking: connects to the topic's partition leaders, so that its first records do not wait for that. Best effort.
+    /// Blocking: connects to the topic's partition leaders, so that its first records do not wait for that.
+    /// Best effort.
     fn meet(&self, topic: &TopicName, timeout: Duration);
 
     /// Blocking: checks that the leaders of the topic's partitions respond.
@@ -105,8 +111,8 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// [`EngineError`] when it may not, or when the request fails.
     fn check_write_access(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 
-    /// Blocking: whether the topic was deleted and created again since the first call for it. The SDK then sends to the
-    /// topic through another client. Engines whose clients recover by themselves return `false`.
+    /// Blocking: whether the topic was deleted and created again since the first call for it. The SDK then
+    /// sends to the topic through another client. Engines whose clients recover by themselves return `false`.
     ///
     /// # Errors
     /// [`EngineError`] if the cluster does not respond.

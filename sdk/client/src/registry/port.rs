@@ -185,8 +185,8 @@ pub trait Registry: Send + Sync + fmt::Debug + 'static {
     /// Creates a persistent node together with its data. Missing parents are created empty.
     fn create<'a>(&'a self, path: &'a str, data: Bytes) -> BoxFuture<'a, Result<(), RegistryError>>;
 
-    /// Creates an empty persistent node with the ACL of the node at `model`. If `model` does not exist, or the
-    /// store has no ACLs, it behaves like [`create`](Self::create).
+    /// Creates an empty persistent node with the ACL of the node at `model`. If `model` does not exist, or
+    /// the store has no ACLs, it behaves like [`create`](Self::create).
     fn create_like<'a>(&'a self, path: &'a str, model: &'a str) -> BoxFuture<'a, Result<(), RegistryError>>;
 
     /// Gives a node the ACL that [`create_like`](Self::create_like) would, if its own grants more access to its data.

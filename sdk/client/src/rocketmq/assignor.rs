@@ -8,8 +8,8 @@ use crate::engine::client_id;
 
 /// Separates a client id from the random part that makes a member's id unique.
 const UNIQUE: &str = "@zms-";
-/// Follows the random part. Without it, a member of release 0.1.5 would leave out the queues of a broker that has
-/// only slaves, and the members would disagree about their shares.
+/// Follows the random part. Without it, a member of release 0.1.5 would leave out the queues of a broker that
+/// has only slaves, and the members would disagree about their shares.
 const READS_SLAVES: char = 's';
 
 /// Returns a new member id. It names the topic, because the brokers list a group's members without their topics.

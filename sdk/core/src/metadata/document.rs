@@ -324,8 +324,9 @@ impl fmt::Debug for Document {
     }
 }
 
-/// Returns whether a node is UTF-16 or UTF-32. Without a byte order mark, its first character has a zero byte.
-/// Almost any bytes are valid `.properties`, so such a node would otherwise read as an entry without fields.
+/// Returns whether a node is UTF-16 or UTF-32. Without a byte order mark, its first character has a zero
+/// byte. Almost any bytes are valid `.properties`, so such a node would otherwise read as an entry without
+/// fields.
 fn is_wide(data: &[u8]) -> bool {
     has_wide_mark(data) || matches!(data, [0, ..] | [_, 0, ..])
 }

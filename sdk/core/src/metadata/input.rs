@@ -14,7 +14,8 @@ use jiff::{
 use crate::metadata::property;
 
 /// Parses a duration such as `20ms`, `1.5s`, `5 min` or `1h30m`. It must be a whole number of milliseconds, and every
-/// number but a lone `0` needs a unit. A day has 24 hours. Months and years have no fixed length, and are refused.
+/// number but a lone `0` needs a unit. A day has 24 hours. Months and years have no fixed length, and are
+/// refused.
 pub fn duration(text: &str) -> Option<Duration> {
     let text = text.trim().to_ascii_lowercase();
     if text == "0" {

@@ -6,8 +6,8 @@ use jiff::{
 };
 
 /// Parses a time such as `2024-05-01T12:00:00Z` or `2024-05-01 20:00+0800`. A date alone is midnight UTC, and
-/// fractions are truncated to milliseconds. A time of day without a UTC offset is refused, because hosts would
-/// disagree about it.
+/// fractions are truncated to milliseconds. A time of day without a UTC offset is refused, because hosts
+/// would disagree about it.
 pub(crate) fn parse_millis(text: &str) -> Option<i64> {
     // Without hyphens, a date cannot be told from an offset or a Unix timestamp.
     let has_hyphens = text.get(4..5) == Some("-");

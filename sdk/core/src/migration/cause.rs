@@ -3,7 +3,8 @@
 use super::{Blocker, Warning};
 use crate::metadata::name::ClusterName;
 
-/// The kind of a [`Check`](super::Check)'s finding. Code decides by the cause, and never by the check's detail.
+/// The kind of a [`Check`](super::Check)'s finding. Code decides by the cause, and never by the check's
+/// detail.
 ///
 /// Results of one check with the same verdict and the same kind of cause say the same about their topics,
 /// apart from names and numbers. A report on many topics may therefore show only the first.

@@ -6,8 +6,8 @@ use super::codec::{self, NodeWriter, OtherFields};
 use crate::metadata::MetaError;
 
 const KNOWN: &[&str] = &["schema", "id", "kind", "startAt", "fromAt", "state"];
-/// Releases 0.1.1 to 0.1.5 have stored this in `<record>/g-upgrade-zmsctl-to-migrate-this-topic`. It counts as
-/// an empty node, because its schema would otherwise stop every migration of the topic.
+/// Releases 0.1.1 to 0.1.5 have stored this in `<record>/g-upgrade-zmsctl-to-migrate-this-topic`. It counts
+/// as an empty node, because its schema would otherwise stop every migration of the topic.
 const GUARD: &[u8] = br#"{"schema":2,"guard":1}"#;
 
 /// A group's state in the current migration, stored at `<record>/g-<group>`. Offsets are indexed by partition.

@@ -248,7 +248,8 @@ impl RegistrationData {
         })
     }
 
-    /// Returns whether the client is older than release 0.1.5. Only a failover goes ahead beside such a client.
+    /// Returns whether the client is older than release 0.1.5. Only a failover goes ahead beside such a
+    /// client.
     pub fn is_outdated(&self) -> bool {
         self.proto < PROTO
     }

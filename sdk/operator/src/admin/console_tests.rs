@@ -1,4 +1,5 @@
-//! How clients and [`Admin`] treat entries that ZMS's console rewrites, between edits with and without a backup.
+//! How clients and [`Admin`] treat entries that ZMS's console rewrites, between edits with and without a
+//! backup.
 
 use std::{path::PathBuf, sync::Arc, time::Duration};
 

@@ -34,8 +34,8 @@ pub struct Link {
     pub topic: TopicName,
     /// Whether the group's entry names the topic.
     pub is_in_entry: bool,
-    /// Whether the entry or a running member names the topic. Otherwise it only has the default name, which an
-    /// application may use for a topic of its own.
+    /// Whether the entry or a running member names the topic. Otherwise it only has the default name, which
+    /// an application may use for a topic of its own.
     pub is_confirmed: bool,
 }
 

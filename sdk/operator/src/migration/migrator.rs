@@ -175,8 +175,8 @@ impl Migrator {
     /// Starts a migration and runs it to its end. [`MigrationHandle::end`] reports a refusal.
     ///
     /// The retry and dead-letter topics that the entries of the topic's groups name start at its cutover, and
-    /// the run waits for them. If one of them fails its checks, nothing starts, except in forced mode. The run
-    /// fails if one stays behind all the same. Starting such a topic again for the same target succeeds.
+    /// the run waits for them. If one of them fails its checks, nothing starts, except in forced mode. The
+    /// run fails if one stays behind all the same. Starting such a topic again for the same target succeeds.
     pub fn start(&self, topic: &TopicName, options: MigrationOptions) -> MigrationHandle {
         self.run_with_followers(topic, Action::Start(Box::new(options)))
     }
@@ -315,8 +315,8 @@ impl Migrator {
         drain::plan(self, &Selection::Targets(targets), options).await
     }
 
-    /// Returns the dry run of [`drain_cluster`](Self::drain_cluster) with each topic's checks, sorted by topic.
-    /// Writes nothing. Cancel safe.
+    /// Returns the dry run of [`drain_cluster`](Self::drain_cluster) with each topic's checks, sorted by
+    /// topic. Writes nothing. Cancel safe.
     ///
     /// # Errors
     /// Fails if the cluster's topics cannot be listed, or the registry is unavailable.

@@ -190,7 +190,8 @@ pub(crate) struct Wait {
     pub(crate) text: String,
 }
 
-/// Folds the [`own_waits`] of many topics by their cause, so that a group which holds up several appears once.
+/// Folds the [`own_waits`] of many topics by their cause, so that a group which holds up several appears
+/// once.
 pub(crate) fn waits(of_topics: &[(&str, Wait)]) -> Vec<Wait> {
     let describe = |alike: Vec<&(&str, Wait)>| {
         let mut topics: Vec<_> = alike.iter().map(|(topic, _)| *topic).collect();

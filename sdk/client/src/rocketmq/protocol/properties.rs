@@ -20,7 +20,8 @@ const ENVELOPE: &str = "ZMS_ENVELOPE";
 /// Names the original topic of a message in a group's retry topic. Handlers see it as a header.
 const RETRY_TOPIC: &str = "RETRY_TOPIC";
 
-/// `RocketMQ` names its own properties like this, so a header with one of these prefixes goes into the envelope.
+/// `RocketMQ` names its own properties like this, so a header with one of these prefixes goes into the
+/// envelope.
 const RESERVED_PREFIXES: [&str; 5] = ["__", "DLQ_ORIGIN_", "INNER_", "POP_CK", "TIMER_"];
 
 const ASSIGN: char = '\u{1}';

@@ -4,9 +4,10 @@
 //! producers, which is the phase named `fence`, is in `pause_producers.rs`.
 //!
 //! Brokers that reject writes only together with reads get a seal, as the last step of `closing`.
-//! Until then the old cluster is merely read-only, and is treated like an unfenced one. Once the groups have consumed it,
-//! the coordinator seals it and reads the end offsets again. If a record has arrived, it lifts the seal and repeats this.
-//! Each stage is stored in the record first, and then applied like any other fence.
+//! Until then the old cluster is merely read-only, and is treated like an unfenced one. Once the groups have
+//! consumed it, the coordinator seals it and reads the end offsets again. If a record has arrived, it lifts
+//! the seal and repeats this. Each stage is stored in the record first, and then applied like any other
+//! fence.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -31,7 +32,8 @@ use crate::{
 /// Covers the usual flush of a Java producer that has deleted its registration.
 const FLUSH_GRACE: Duration = Duration::from_millis(500);
 
-/// The delayed messages that existed after the seal. Later ones belong to other topics, unless a retry has caused them.
+/// The delayed messages that existed after the seal. Later ones belong to other topics, unless a retry has
+/// caused them.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(super) struct AwaitedDeliveries {
     record_version: i32,
@@ -151,7 +153,8 @@ impl StepContext<'_> {
         self.seal_of(cluster).is_some_and(|seal| seal.is_sealed)
     }
 
-    /// Returns the step that lifts the seal if a group has not consumed every record, which it could not do under the seal.
+    /// Returns the step that lifts the seal if a group has not consumed every record, which it could not do
+    /// under the seal.
     pub(super) fn lift_seal_for_unread(&self, cluster: &ClusterName) -> Decision<Option<Step>> {
         let seal = self.seal_of(cluster).filter(|seal| seal.is_sealed && !without(Safeguard::LiftSeal));
         let (Some(seal), Some(offsets)) = (seal, self.cutover_offsets()) else { return Ok(None) };
@@ -165,8 +168,8 @@ impl StepContext<'_> {
         Ok(has_unread.then(|| self.store_seal(cluster, SealFence { is_sealed: false, ..seal })))
     }
 
-    /// Returns the next step towards a final seal, or `None` if there is one or the cluster has another fence. The brokers
-    /// must have confirmed the recorded stage.
+    /// Returns the next step towards a final seal, or `None` if there is one or the cluster has another
+    /// fence. The brokers must have confirmed the recorded stage.
     pub(super) fn seal(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
         let Some(seal) = self.seal_of(cluster).filter(|_| !without(Safeguard::Seal)) else { return Ok(None) };
         if !seal.is_sealed {
@@ -178,7 +181,8 @@ impl StepContext<'_> {
         let ends: Vec<i64> = self.state.ends(cluster)?.iter().map(|ends| ends.high).collect();
         let period = ClosingWaits::append_time(self.settings);
         let stability = memory.observe_ends(purpose, &ends, self.now.monotonic, period);
-        // This reading may be older than the clock, if a later query was slow. The next one is certainly recent enough.
+        // This reading may be older than the clock, if a later query was slow. The next one is certainly
+        // recent enough.
         let was_stable =
             std::mem::replace(&mut memory.is_seal_stable, matches!(stability, Stability::Stable));
         let left = match stability {
@@ -215,7 +219,8 @@ impl StepContext<'_> {
         }
     }
 
-    /// Waits for the groups' retries, and for delayed messages, which the brokers append in spite of the seal.
+    /// Waits for the groups' retries, and for delayed messages, which the brokers append in spite of the
+    /// seal.
     pub(super) fn await_deliveries(
         &self,
         cluster: &ClusterName,

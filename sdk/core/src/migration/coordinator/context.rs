@@ -114,8 +114,8 @@ impl ObservedState {
         self.members.get(group).into_iter().flatten()
     }
 
-    /// Returns the registered consumers of a group that use this SDK. A failover may meet outdated ones, which
-    /// follow its phases like the others.
+    /// Returns the registered consumers of a group that use this SDK. A failover may meet outdated ones,
+    /// which follow its phases like the others.
     pub(super) fn sdk_consumers(
         &self,
         group: &GroupName,

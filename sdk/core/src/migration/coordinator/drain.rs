@@ -1,9 +1,9 @@
 //! Switches the groups to the target. In `drain`, each first consumes the source up to the cutover offsets.
 //!
 //! A group whose consumers are all Java clients reads only the cluster in its entry.
-//! Such a group receives nothing between the cutover and its own switch, so it switches as soon as the brokers confirm that
-//! it has consumed every record. `closing` still waits for the final end offsets, and returns the group for any record
-//! that it has missed.
+//! Such a group receives nothing between the cutover and its own switch, so it switches as soon as the
+//! brokers confirm that it has consumed every record. `closing` still waits for the final end offsets, and
+//! returns the group for any record that it has missed.
 
 use std::{net::IpAddr, time::Duration};
 
@@ -21,8 +21,8 @@ use crate::{
 /// ZMS's producer deletes its registration, and then flushes for at most this long.
 const JAVA_FLUSH: Duration = Duration::from_secs(3);
 
-/// How long a returned group stays on the source without visible progress or a confirmed backlog. It outlasts a leader
-/// election, and the restart during which a Java consumer would miss a change of its entry.
+/// How long a returned group stays on the source without visible progress or a confirmed backlog. It outlasts
+/// a leader election, and the restart during which a Java consumer would miss a change of its entry.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A period in which a returned group's backlog could not be checked and its offsets did not change.
@@ -150,7 +150,8 @@ impl StepContext<'_> {
         }
     }
 
-    /// Returns the offsets up to which a group without SDK consumers must consume the source before it switches.
+    /// Returns the offsets up to which a group without SDK consumers must consume the source before it
+    /// switches.
     pub(super) fn switch_offsets(&self, group: &GroupName, memory: &mut Memory) -> Decision<Vec<i64>> {
         match self.final_end(self.from, memory) {
             Ok(None) => Ok(self.cutover_offsets().map_or_default(|offsets| offsets.final_to.clone())),
@@ -210,8 +211,8 @@ impl StepContext<'_> {
         self.state.ask(queries).map(|()| None)
     }
 
-    /// A Java consumer whose session has expired still follows its entry, but registers again only when it restarts.
-    /// Third-party consumers are unregistered too, and do not follow the entry.
+    /// A Java consumer whose session has expired still follows its entry, but registers again only when it
+    /// restarts. Third-party consumers are unregistered too, and do not follow the entry.
     fn has_java_member_on_target(&self, group: MigratingGroup<'_>) -> Decision<bool> {
         let members = self.state.live_members(self.to, group.name);
         if self.state.is_java_group(group.name) || group.record.value.kind == GroupKind::Java {
@@ -235,8 +236,8 @@ impl StepContext<'_> {
         )
     }
 
-    /// Switches a group again that is back on the source, by a return or by ZMS's console. It waits only for the stored
-    /// offsets, so that a producer that stays on the source cannot keep the group from the target.
+    /// Switches a group again that is back on the source, by a return or by ZMS's console. It waits only for
+    /// the stored offsets, so that a producer that stays on the source cannot keep the group from the target.
     pub(super) fn switch_again(&self, memory: &mut Memory) -> Decision<Option<Step>> {
         if self.await_topic_on_target().is_err() {
             memory.stalls.clear();
@@ -258,8 +259,9 @@ impl StepContext<'_> {
         Ok(None)
     }
 
-    /// Waits until the group has consumed the source or has stalled: on a source that has failed again, or before an
-    /// unreadable range that may hold only transaction markers. A stalled group returns once a backlog is confirmed.
+    /// Waits until the group has consumed the source or has stalled: on a source that has failed again, or
+    /// before an unreadable range that may hold only transaction markers. A stalled group returns once a
+    /// backlog is confirmed.
     fn await_backlog(&self, group: MigratingGroup<'_>, memory: &mut Memory) -> Decision<()> {
         let offsets = self.cutover_offsets().map_or_default(|offsets| &offsets.final_to[..]);
         let consumed = self.await_consumed(group.name, self.from, offsets);
@@ -301,14 +303,16 @@ impl StepContext<'_> {
         Ok(())
     }
 
-    /// Java producers follow the topic's entry, so no Java group may switch while ZMS's console points it elsewhere.
+    /// Java producers follow the topic's entry, so no Java group may switch while ZMS's console points it
+    /// elsewhere.
     pub(super) fn await_topic_on_target(&self) -> Decision<()> {
         let conflict = self.topic_conflict_with(self.to).filter(|_| !without(Safeguard::GroupStaysWithTopic));
         conflict.map_or(Ok(()), |conflict| Err(wait(conflict)))
     }
 }
 
-/// Whether a member's name begins with the `client.id` of ZMS's Java consumer, `<group>--<address>--<number>`.
+/// Whether a member's name begins with the `client.id` of ZMS's Java consumer,
+/// `<group>--<address>--<number>`.
 fn has_java_client_id(member: &str, group: &GroupName) -> bool {
     let suffix = member.strip_prefix(group.as_str()).and_then(|rest| rest.strip_prefix("--"));
     suffix

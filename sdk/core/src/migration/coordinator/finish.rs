@@ -259,7 +259,8 @@ impl StepContext<'_> {
 
     /// Returns the next step towards the final end offsets of `cluster`, or `None` once they are stored.
     ///
-    /// An unfenced cluster accepts later records, as an ACL fence does from super users. The offsets are then stored again.
+    /// An unfenced cluster accepts later records, as an ACL fence does from super users. The offsets are then
+    /// stored again.
     pub(super) fn final_end(&self, cluster: &ClusterName, memory: &mut Memory) -> Decision<Option<Step>> {
         // Java producers follow the entry, so the fence would reject them.
         if cluster == self.from
@@ -355,8 +356,8 @@ impl StepContext<'_> {
         }
     }
 
-    /// Returns the end offsets, or the `previous` reading if no record was added since. A transactional producer that keeps
-    /// retrying against the fence appends an abort marker each time.
+    /// Returns the end offsets, or the `previous` reading if no record was added since. A transactional
+    /// producer that keeps retrying against the fence appends an abort marker each time.
     pub(super) fn ends_without_markers(
         &self,
         cluster: &ClusterName,

@@ -1,8 +1,8 @@
 //! The offsets of the groups: where each starts on the target, and how far it has read a cluster.
 //!
-//! Phase `init` stores each group's start offsets on the target, and then reopens the target if it was closed.
-//! The order matters. While the target is closed, no record can appear above the offsets being read. And because the
-//! offsets are stored first, an abort can tell whether the target may have been reopened.
+//! Phase `init` stores each group's start offsets on the target, and then reopens the target if it was
+//! closed. The order matters. While the target is closed, no record can appear above the offsets being read.
+//! And because the offsets are stored first, an abort can tell whether the target may have been reopened.
 //!
 //! A stopped group has not read the records from which its consumers would start. That offset is never above
 //! the one that [`StartQuery::decide`](crate::consumer::start_offset::StartQuery::decide) chooses.
@@ -32,7 +32,8 @@ use crate::{
     },
 };
 
-/// For each timestamp and partition of the source, an offset below which every record is older. Appends keep this true.
+/// For each timestamp and partition of the source, an offset below which every record is older. Appends keep
+/// this true.
 pub(super) type TimeOffsets = BTreeMap<(i64, usize), i64>;
 
 impl PartitionEnds {
@@ -391,7 +392,8 @@ impl<'a> StepContext<'a> {
         Err(self.act(action, memory))
     }
 
-    /// Returns the group's offset, or the log start if the offset is beyond the log end and a consumer would reset it.
+    /// Returns the group's offset, or the log start if the offset is beyond the log end and a consumer would
+    /// reset it.
     pub(super) fn resume_offset(
         &self,
         group: &GroupName,

@@ -14,7 +14,8 @@
 //! | a partition increase | `grow_start.rs`, `grow.rs` |
 //!
 //! `broker_fence.rs` closes a cluster for writes, in `cut`, `drain` or `closing`. `recovery.rs` wraps every
-//! step and releases paused producers if it cannot succeed, and `batches.rs` splits a write that is too large.
+//! step and releases paused producers if it cannot succeed, and `batches.rs` splits a write that is too
+//! large.
 
 mod access;
 mod batches;

@@ -1,7 +1,7 @@
 //! A plain group's position in the topic on one cluster.
 //!
-//! The position's [`Start`] is a state machine. Each reading of the brokers is one `Event`, and the first row of
-//! this table that applies decides. Without such a row, the state stays as it is.
+//! The position's [`Start`] is a state machine. Each reading of the brokers is one `Event`, and the first row
+//! of this table that applies decides. Without such a row, the state stays as it is.
 //!
 //! | event | from | to |
 //! |---|---|---|

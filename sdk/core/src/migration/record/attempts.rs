@@ -70,7 +70,8 @@ impl Record {
         attempts.map_or_default(|attempts| attempts.delayed_by.clone())
     }
 
-    /// Returns the number of the next cutover attempt. It wraps, because a repeated number would revive acknowledgements.
+    /// Returns the number of the next cutover attempt. It wraps, because a repeated number would revive
+    /// acknowledgements.
     pub(in crate::migration) fn next_round(&self) -> u64 {
         self.round.wrapping_add(1)
     }
@@ -124,7 +125,8 @@ impl Record {
         Self { attempts, ..self }
     }
 
-    /// Returns the rollback of the current cutover attempt. No coordinator closes the source while there is one.
+    /// Returns the rollback of the current cutover attempt. No coordinator closes the source while there is
+    /// one.
     pub(in crate::migration) fn rollback(&self) -> Option<Rollback> {
         if !matches!(self.phase, Phase::Cut | Phase::Prepare) {
             return None;

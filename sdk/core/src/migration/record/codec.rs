@@ -75,8 +75,8 @@ pub struct StoredFields(Arc<Map>);
 impl StoredFields {
     /// Returns the fields as `record` would store them now.
     pub(super) fn of(record: &Record) -> Self {
-        // What the stored fields mean to the record's migration. The mode makes the counts of an increase that
-        // has just ended count too, so that they are removed.
+        // What the stored fields mean to the record's migration. The mode makes the counts of an increase
+        // that has just ended count too, so that they are removed.
         let mut as_read = Record { id: record.id.clone(), mode: Mode::Grow, ..Record::default() };
         // A client's record can have damaged fields. They look unchanged, and are written back.
         record.stored.read_into(&mut as_read, FIELDS.iter());
@@ -124,14 +124,14 @@ impl Record {
     /// Parses the znode's data. Returns `None` if the znode was created but not yet filled.
     ///
     /// # Errors
-    /// Returns a [`MetaError`] if the data is too large, is not JSON, or has a damaged field. An unknown schema,
-    /// phase or mode is not an error, and nor is any other name that a later release may have added.
+    /// Returns a [`MetaError`] if the data is too large, is not JSON, or has a damaged field. An unknown
+    /// schema, phase or mode is not an error, and nor is any other name that a later release may have added.
     pub fn parse(path: &str, data: &[u8]) -> Result<Option<Self>, MetaError> {
         Self::parse_for(Readers::Operators, path, data)
     }
 
-    /// Like [`parse`](Self::parse), for a producer or a consumer. Damage in a field that only operators need does
-    /// not stop its traffic. Such a field has its default value, and is written back as it was read.
+    /// Like [`parse`](Self::parse), for a producer or a consumer. Damage in a field that only operators need
+    /// does not stop its traffic. Such a field has its default value, and is written back as it was read.
     ///
     /// # Errors
     /// As for [`parse`](Self::parse), apart from those fields.
@@ -146,8 +146,8 @@ impl Record {
         self.encode_with(Arc::unwrap_or_clone(StoredFields::of(self).0))
     }
 
-    /// Parses the record that a partition increase has replaced. An increase replaces only an idle record. Any
-    /// other is damaged, and restoring it could hold every client.
+    /// Parses the record that a partition increase has replaced. An increase replaces only an idle record.
+    /// Any other is damaged, and restoring it could hold every client.
     pub(super) fn parse_replaced(text: &str) -> Option<Self> {
         let document = Document::parse("", text.as_bytes()).ok()??;
         document.require_json().and_then(|()| document.check_schema()).ok()?;

@@ -1,7 +1,8 @@
 //! What the record says about the topic's copy on each cluster: its write fence, its owner and its deletion.
 //!
 //! A name does not prove that a copy is ours, because other teams share the clusters. The routes, the write
-//! fence, the offsets of past migrations and those of our groups prove most cases. A [`CopyNote`] covers the rest.
+//! fence, the offsets of past migrations and those of our groups prove most cases. A [`CopyNote`] covers the
+//! rest.
 
 use super::Record;
 use crate::{
@@ -52,7 +53,8 @@ pub struct CopyFacts {
 
 impl Record {
     /// The fence that a migration has set on `cluster`, or was about to set. `None` also for a topic that was
-    /// closed by its size limit alone, which only [`previous_limits`](super::TopicState::previous_limits) shows.
+    /// closed by its size limit alone, which only [`previous_limits`](super::TopicState::previous_limits)
+    /// shows.
     pub fn write_fence(&self, cluster: &ClusterName) -> Option<WriteFence> {
         self.topic.fences.get(cluster).cloned()
     }
@@ -69,8 +71,8 @@ impl Record {
         (chosen_for == cluster).then(|| fence.kind())
     }
 
-    /// The fence that a completed migration has left on its source. `None` if the operator ended the migration before the
-    /// fence was confirmed.
+    /// The fence that a completed migration has left on its source. `None` if the operator ended the
+    /// migration before the fence was confirmed.
     pub fn source_fence(&self) -> Option<FenceKind> {
         let source = self.from.as_ref()?;
         if self.closed.from {

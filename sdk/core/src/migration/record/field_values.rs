@@ -1,7 +1,8 @@
 //! The JSON of each optional field of the record: one function that parses it, and one that encodes it.
 //!
-//! A value of the wrong type is damage. A missing or null part has its default if some release omits it. A name
-//! that this release does not know, such as that of a risk, is no damage, because a later release may add one.
+//! A value of the wrong type is damage. A missing or null part has its default if some release omits it. A
+//! name that this release does not know, such as that of a risk, is no damage, because a later release may
+//! add one.
 
 use std::{collections::BTreeMap, num::NonZeroU64, time::Duration};
 
@@ -238,7 +239,8 @@ pub(super) fn touched_up_to(record: &Record) -> Option<Value> {
     Some(object!({ "id": record.id.as_str(), "path": record.touched_up_to.as_deref()? }))
 }
 
-/// A finished increase leaves only its id. A running one has the record that it has replaced in `last`, as text.
+/// A finished increase leaves only its id. A running one has the record that it has replaced in `last`, as
+/// text.
 pub(super) fn read_growth(record: &mut Record, value: &Value) -> Parsed {
     record.topic.last_growth_id = Some(required(value, "id", text)?);
     if !record.mode.is_grow() {

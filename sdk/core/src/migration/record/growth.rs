@@ -1,7 +1,7 @@
 //! The stored state of a partition increase.
 //!
-//! An increase is a migration record whose source and target are the same cluster. It passes through `prepare`,
-//! `fence` and `cut`, and then restores the record that it replaced. Only its [`Barrier`] remains.
+//! An increase is a migration record whose source and target are the same cluster. It passes through
+//! `prepare`, `fence` and `cut`, and then restores the record that it replaced. Only its [`Barrier`] remains.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use crate::{
     migration::{Barrier, Mode, Phase},
 };
 
-/// The parameters of a new partition increase. See [`Coordinator::growing`](crate::migration::Coordinator::growing).
+/// The parameters of a new partition increase. See
+/// [`Coordinator::growing`](crate::migration::Coordinator::growing).
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub struct GrowRequest {
@@ -67,8 +68,8 @@ impl Record {
         is_latest || self.topic.barriers.iter().any(|barrier| barrier.id == id)
     }
 
-    /// Returns the first record of an increase from `before` partitions on `cluster`, which replaces this one.
-    /// The caller adds the coordinator's own fields.
+    /// Returns the first record of an increase from `before` partitions on `cluster`, which replaces this
+    /// one. The caller adds the coordinator's own fields.
     pub(in crate::migration) fn next_growth(
         &self,
         request: &GrowRequest,
@@ -103,8 +104,9 @@ impl Record {
         Self { growth: self.growth.map(|growth| Growth { is_aborting: true, ..growth }), ..self }
     }
 
-    /// Returns the record that the increase replaced, because write fences and the checks of the last migration
-    /// refer to its id and its clusters. If that record is damaged, a blank one releases the clients.
+    /// Returns the record that the increase replaced, because write fences and the checks of the last
+    /// migration refer to its id and its clusters. If that record is damaged, a blank one releases the
+    /// clients.
     pub(in crate::migration) fn without_growth(self) -> Self {
         let Self { id, attempts, closed, replaced, mut topic, stored, .. } = self;
         let replaced = replaced.map_or_default(|replaced| *replaced);

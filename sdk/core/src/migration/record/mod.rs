@@ -34,11 +34,12 @@ use crate::{
 
 /// The state of a topic's current or latest migration.
 ///
-/// The znode is never deleted, so its version only grows and a write for one migration cannot affect another. Clients
-/// derive their routes from it with [`producer_route`](super::producer_route) and [`member_plan`](super::member_plan).
+/// The znode is never deleted, so its version only grows and a write for one migration cannot affect another.
+/// Clients derive their routes from it with [`producer_route`](super::producer_route) and
+/// [`member_plan`](super::member_plan).
 ///
-/// Only [`topic`](Self::topic) outlives a migration. Every other field describes the migration [`id`](Self::id),
-/// and the next migration starts without it.
+/// Only [`topic`](Self::topic) outlives a migration. Every other field describes the migration
+/// [`id`](Self::id), and the next migration starts without it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Record {
@@ -75,9 +76,11 @@ pub struct Record {
     pub coordinator: String,
     /// The start time in milliseconds since the Unix epoch, by the coordinator's clock. For display only.
     pub started_at_ms: u64,
-    /// In [`Phase::Closing`], the entries of the topic and its groups have been rewritten to notify Java clients.
+    /// In [`Phase::Closing`], the entries of the topic and its groups have been rewritten to notify Java
+    /// clients.
     pub touched: bool,
-    /// In [`Phase::Closing`], the path of the last group entry that was rewritten, if they need several writes.
+    /// In [`Phase::Closing`], the path of the last group entry that was rewritten, if they need several
+    /// writes.
     pub touched_up_to: Option<String>,
     /// What the operator has accepted and asked for.
     pub terms: Terms,
@@ -128,7 +131,8 @@ pub struct TopicState {
     pub repaired_at_ms: u64,
 }
 
-/// What the operator has accepted and asked for. It is stored for every coordinator that resumes the migration.
+/// What the operator has accepted and asked for. It is stored for every coordinator that resumes the
+/// migration.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default)]
 pub struct Terms {
     /// The accepted risks. `None` if the migration was started without preflight checks.
@@ -340,7 +344,8 @@ impl Record {
         record
     }
 
-    /// Sets the state of the history copy. `None` also removes the state that an earlier migration has stored.
+    /// Sets the state of the history copy. `None` also removes the state that an earlier migration has
+    /// stored.
     pub(in crate::migration) fn with_history_copy(mut self, copy: Option<HistoryCopy>) -> Self {
         if copy.is_none() {
             self.stored.remove(field_table::COPY);

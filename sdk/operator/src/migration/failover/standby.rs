@@ -102,8 +102,8 @@ impl Migrator {
     }
 
     /// Returns the status that a [`Controller`](super::Controller) would report for each of `topics` that has
-    /// a standby. Probes their clusters and checks their standbys, and writes nothing. What is not known after
-    /// `timeout` leaves a topic unprotected. Cancel safe.
+    /// a standby. Probes their clusters and checks their standbys, and writes nothing. What is not known
+    /// after `timeout` leaves a topic unprotected. Cancel safe.
     ///
     /// # Errors
     /// [`MigrationError::Registry`].

@@ -42,8 +42,8 @@ impl Selection {
         try_join_all(jobs.iter().map(|job| plan_job(migrator, job, &batch)).collect::<Vec<_>>()).await
     }
 
-    /// Returns the check that refuses the parents because of the `blocked` topics. There is none once a parent
-    /// has started, or in forced mode.
+    /// Returns the check that refuses the parents because of the `blocked` topics. There is none once a
+    /// parent has started, or in forced mode.
     pub fn obstacle<'a>(
         &self,
         options: &MigrationOptions,

@@ -2,7 +2,8 @@
 
 use zms_core::migration::hand_over::Uncertainty;
 
-/// Why a group is in its [`State`](super::State). Groups with the same reason on one cluster need the same kind of remedy.
+/// Why a group is in its [`State`](super::State). Groups with the same reason on one cluster need the same
+/// kind of remedy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Reason {
     /// It has run on the topic's cluster.

@@ -335,8 +335,8 @@ impl StepContext<'_> {
         (!writes.is_empty()).then(|| self.commit(self.purpose("set start offsets"), self.migration(), writes))
     }
 
-    /// Forced mode switches groups before they have offsets on the target. The migration must not end that way, or a consumer
-    /// that starts later would read the copied records.
+    /// Forced mode switches groups before they have offsets on the target. The migration must not end that
+    /// way, or a consumer that starts later would read the copied records.
     pub(super) fn await_forced_starts(&self, memory: &mut Memory) -> Decision<()> {
         if self.migration().mode != Mode::Forced || self.is_forced_now() {
             return Ok(());
