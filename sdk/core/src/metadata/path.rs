@@ -29,7 +29,7 @@ pub fn cluster(name: &ClusterName) -> String {
 /// Returns the path of a topic. Its producers register below it.
 ///
 /// ```
-/// use zms_core::{name::TopicName, path};
+/// use zms_core::metadata::{name::TopicName, path};
 /// assert_eq!(path::topic(&TopicName::new("orders")?), "/zms/topic/orders");
 /// # Ok::<(), zms_core::metadata::name::NameError>(())
 /// ```

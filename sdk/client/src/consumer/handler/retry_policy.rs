@@ -16,7 +16,7 @@ use super::outcome::Outcome;
 ///
 /// ```
 /// use std::time::Duration;
-/// use zms_sdk::consumer::{Exhausted, RetryPolicy};
+/// use zms_sdk::{RetryPolicy, consumer::Exhausted};
 /// // Only a permanent error makes a dead letter. Any other, such as a database outage, is retried until it ends.
 /// let policy = RetryPolicy::new()
 ///     .attempts(u32::MAX)

@@ -22,7 +22,7 @@ macro_rules! answers {
         /// messages.
         ///
         /// ```
-        /// use zms_sdk::consumer::{Delivery, Outcome, ZmsAnswer};
+        /// use zms_sdk::{Delivery, Outcome, consumer::ZmsAnswer};
         ///
         /// fn handle(delivery: &Delivery) -> ZmsAnswer {
         ///     if delivery.payload().is_some() { ZmsAnswer::Succeed } else { ZmsAnswer::Retry30S }

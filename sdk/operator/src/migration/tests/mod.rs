@@ -274,6 +274,8 @@ async fn only_a_failover_accepts_a_client_of_version_0_1_4() {
         let refusals: Vec<_> = plan(mode).await.refusals.iter().map(ToString::to_string).collect();
         assert_eq!(refusals, [named]);
     }
+    // A failover creates no topic.
+    deployment.brokers.add(&cluster("b"), &topic("orders"), &[0, 0]);
     let failover = plan(Mode::Forced).await;
     assert_eq!(failover.refusals, []);
     assert!(failover.warnings.iter().any(|warning| warning.to_string().starts_with(named)), "{failover:?}");
