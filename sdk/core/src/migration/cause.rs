@@ -7,7 +7,9 @@ use crate::metadata::name::ClusterName;
 /// detail.
 ///
 /// Results of one check with the same verdict and the same kind of cause say the same about their topics,
-/// apart from names and numbers. A report on many topics may therefore show only the first.
+/// apart from names and numbers. A report on many topics may therefore show only the first. A finding that
+/// names a consumer which would be stranded has the cause `Other`, so that an operator sees each name before
+/// accepting that risk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Cause {
@@ -48,10 +50,6 @@ pub enum Cause {
     Backlog(Box<str>),
     /// This stopped group has no offsets, and would skip the records on the source.
     NoOffsets(Box<str>),
-    /// A broadcast instance or a standalone reader has unread records.
-    ReaderBacklog,
-    /// Consumers without a registration would stay on the source.
-    UnregisteredConsumers,
     /// Consumers of this SDK are members of a group, but have no registration.
     LostRegistrations,
     /// This plain group is running, and needs a restart.

@@ -103,7 +103,10 @@ async fn stopped_group(context: &Context<'_>, group: &GroupName, ends: &[Partiti
         "{fix}, or skip its backlog after the cutover: {}",
         zmsctl!("migrate skip-group {} {}", topic, group)
     );
-    (unread > 0).then(|| Check::warn(NAME, detail, remedy).because(Cause::Backlog(group.as_str().into())))
+    // Starting a consumer does not help a suspended group, so a report must not list it among the stopped ones.
+    let is_suspended = plain.is_none() && entry.suspend;
+    let cause = if is_suspended { Cause::Other } else { Cause::Backlog(group.as_str().into()) };
+    (unread > 0).then(|| Check::warn(NAME, detail, remedy).because(cause))
 }
 
 /// Returns each partition's first offset from that time on. If the lookup fails, all records count as unread,
@@ -131,16 +134,13 @@ async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Op
             let detail = format!(
                 "the broadcast instance {name} is stopped, and would never receive its unread records on {source}"
             );
-            Check::block(NAME, detail, remedy)
-                .because(Cause::ReaderBacklog)
-                .unless_accepted(Risk::StrandedConsumers)
+            Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
         }
         Ok(true) => Check::warn(
             NAME,
             format!("{name} has unread records on {source}, and receives them only if it is running"),
             remedy,
-        )
-        .because(Cause::ReaderBacklog),
+        ),
         Err(error) => unreadable(NAME, &format!("the backlog of {name}"), source, &error),
     })
 }

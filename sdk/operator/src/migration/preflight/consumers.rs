@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::{join, join_all};
 use tokio::time::{Instant, sleep};
-use zms_core::migration::{Cause, Check, Risk};
+use zms_core::migration::{Check, Risk};
 use zms_sdk_client::engine::inspect::BrokerGroup;
 
 use super::{context::Context, members, share_groups};
@@ -91,7 +91,5 @@ async fn check_group(context: &Context<'_>, name: &str) -> Option<Check> {
 }
 
 pub(super) fn stranded(detail: String) -> Check {
-    Check::block(NAME, detail, REMEDY)
-        .because(Cause::UnregisteredConsumers)
-        .unless_accepted(Risk::StrandedConsumers)
+    Check::block(NAME, detail, REMEDY).unless_accepted(Risk::StrandedConsumers)
 }
