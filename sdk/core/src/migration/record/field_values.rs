@@ -136,11 +136,14 @@ pub(super) fn history_copy(record: &Record) -> Option<Value> {
     Some(object!({ "id": record.id.as_str(), "epoch": epoch, "rate": rate, "abandoned": is_abandoned }))
 }
 
+/// Origins serve only for display, so one of an unknown form is left out and is no damage.
+#[expect(clippy::unnecessary_wraps, reason = "the table of fields needs this signature")]
 pub(super) fn read_origins(record: &mut Record, value: &Value) -> Parsed {
-    record.topic.origins = list(value, |origin| {
-        let part = |name| required(origin, name, text);
-        Ok(Origin { id: part("id")?, mode: part("mode")?, coordinator: part("by")? })
-    })?;
+    let read = |origin| {
+        let part = |name| required(origin, name, text).ok();
+        Some(Origin { id: part("id")?, mode: part("mode")?, coordinator: part("by")? })
+    };
+    record.topic.origins = value.as_array().into_iter().flatten().filter_map(read).collect();
     Ok(())
 }
 
@@ -200,20 +203,23 @@ pub(super) fn downgrade(record: &Record) -> Option<Value> {
     record.is_downgraded.then(|| record.id.as_str().into())
 }
 
-/// One object holds the notes of the record's own migration and of the earlier ones, by id.
+/// One object holds the notes of the record's own migration and of the earlier ones, by id. The earlier notes
+/// and the names in `delayedBy` serve only for display, so those of an unknown form are left out.
 pub(super) fn read_attempts(record: &mut Record, value: &Value) -> Parsed {
-    let mut all = BTreeMap::new();
-    for (id, notes) in value.as_object().ok_or(Damaged)? {
-        let attempts = Attempts {
+    let read = |notes: &Value| {
+        let names = notes.get("delayedBy").and_then(Value::as_array).into_iter().flatten();
+        Ok(Attempts {
             check: optional(notes, "check", number)?,
             unpaused: optional(notes, "unpaused", number)?.unwrap_or_default(),
             requested_limit_ms: optional(notes, "requestedLimitMs", number)?,
-            delayed_by: optional(notes, "delayedBy", |names| list(names, text))?.unwrap_or_default(),
-        };
-        all.insert(id.clone(), attempts);
-    }
-    record.attempts = all.remove(&record.id).unwrap_or_default();
-    record.topic.earlier_attempts = all;
+            delayed_by: names.filter_map(|name| text(name).ok()).collect(),
+        })
+    };
+    let all = value.as_object().ok_or(Damaged)?;
+    record.attempts = optional(value, &record.id, read)?.unwrap_or_default();
+    let earlier = all.iter().filter(|(id, _)| **id != record.id);
+    record.topic.earlier_attempts =
+        earlier.filter_map(|(id, notes)| Some((id.clone(), read(notes).ok()?))).collect();
     Ok(())
 }
 
@@ -303,10 +309,10 @@ pub(super) fn retirements(record: &Record) -> Option<Value> {
 
 pub(super) fn read_copy_notes(record: &mut Record, value: &Value) -> Parsed {
     record.topic.copy_notes = by_cluster(value, |note| {
-        Ok(match required(note, "state", text)?.as_str() {
-            "adopted" => Some(CopyNote::Adopted(optional(note, "topicId", text)?)),
-            "imported" => Some(CopyNote::Imported),
-            "retired" => Some(CopyNote::Retired),
+        Ok(match note.get("state").and_then(Value::as_str) {
+            Some("adopted") => Some(CopyNote::Adopted(optional(note, "topicId", text)?)),
+            Some("imported") => Some(CopyNote::Imported),
+            Some("retired") => Some(CopyNote::Retired),
             _ => None,
         })
     })?;

@@ -203,6 +203,21 @@ fn a_damaged_field_is_an_error_for_whoever_needs_it() {
     }
 }
 
+#[test]
+fn a_note_of_an_unknown_form_stops_nobody_and_is_written_back() {
+    for (field, value) in [
+        ("origins", json!([{ "id": "m0", "mode": "ordered" }])),
+        ("origins", json!("m0")),
+        ("attempts", json!({ "m0": { "delayedBy": [{ "name": "x" }] }, "m-1": 5 })),
+        ("copies", json!({ "c": null, "d": { "since": 1 } })),
+    ] {
+        let mut data = complete();
+        data[field] = value;
+        let record = Record::parse(PATH, data.to_string().as_bytes()).unwrap().unwrap();
+        assert_eq!(encoded(&record), data, "{field}");
+    }
+}
+
 proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
