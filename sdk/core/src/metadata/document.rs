@@ -292,7 +292,7 @@ impl Document {
         self.invalid_field(&self.field(key), found, accepted)
     }
 
-    pub(super) fn invalid_field(&self, field: &str, found: &str, accepted: &str) -> MetaError {
+    pub(crate) fn invalid_field(&self, field: &str, found: &str, accepted: &str) -> MetaError {
         MetaError::Invalid {
             path: self.path.clone(),
             field: field.to_owned(),

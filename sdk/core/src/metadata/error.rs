@@ -74,6 +74,21 @@ pub enum MetaError {
     },
 }
 
+impl MetaError {
+    /// Returns the path of the node.
+    pub fn path(&self) -> &str {
+        match self {
+            Self::TooLarge { path, .. }
+            | Self::Syntax { path, .. }
+            | Self::Schema { path, .. }
+            | Self::Missing { path, .. }
+            | Self::Invalid { path, .. }
+            | Self::Encoding { path }
+            | Self::SettingsLost { path, .. } => path,
+        }
+    }
+}
+
 /// Quotes and truncates a value for an error message.
 pub(super) fn shown(value: &str) -> String {
     const LONGEST: usize = 60;

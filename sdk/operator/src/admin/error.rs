@@ -14,9 +14,7 @@ pub enum AdminError {
     #[error(transparent)]
     Registry(#[from] RegistryError),
     /// A node cannot be parsed. An edit that assigns every invalid field repairs it.
-    #[error(
-        "{0}; give every invalid field of an entry a value in one `set` command, or remove it with --force and add it again"
-    )]
+    #[error("{0}; {repair}", repair = repair_of(.0))]
     Unreadable(#[from] MetaError),
     /// The entry does not exist.
     #[error("{what} {name} is not in the registry; see `zmsctl {what} list`")]
@@ -135,5 +133,14 @@ impl From<Dropped> for AdminError {
             property: Some(dropped.name),
             reason: dropped.reason,
         }
+    }
+}
+
+/// No command edits a migration record, because it holds the fences and the barriers that keep messages safe.
+fn repair_of(error: &MetaError) -> &'static str {
+    if error.path().starts_with(zms_core::metadata::path::MIGRATIONS) {
+        "correct the node with ZooKeeper's own client, or restore it from a backup"
+    } else {
+        "give every invalid field of an entry a value in one `set` command, or remove it with --force and add it again"
     }
 }

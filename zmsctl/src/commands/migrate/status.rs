@@ -112,6 +112,8 @@ pub(crate) async fn one(context: &Context, topic: &TopicName) -> Result<View, Co
 }
 
 async fn own(context: &Context, migrator: &Migrator, topic: &TopicName) -> Result<View, CommandError> {
+    // The progress of a record that cannot be read would look idle.
+    context.admin().await?.migration(topic).await?;
     let Some(progress) = migrator.status(topic).await? else {
         let cluster = context.admin().await?.topic(topic).await?.cluster;
         let value = json!({ "topic": topic.as_str(), "phase": "idle", "cluster": cluster.as_str() });

@@ -177,8 +177,8 @@ pub(super) fn or_finding<T>(
 
 fn unreadable_record(error: &MetaError) -> Finding {
     Finding::error(Subject::registry(), error.to_string())
-        .means("clients hold the topic's sends until the record can be read")
-        .action("find out which tool wrote the node, and fix it manually")
+        .means("the topic can neither migrate nor fail over, and clients that cannot read the record do not start")
+        .action("find out which tool wrote the node, and correct it with ZooKeeper's own client")
 }
 
 fn refused(path: &str, error: &AdminError) -> Finding {

@@ -210,7 +210,7 @@ impl Record {
         }
         let is_needed = |field: &&Field| readers == Readers::Operators || field.readers == Readers::Everybody;
         match damaged.into_iter().find(is_needed) {
-            Some(field) => Err(document.wrong(field.name, field.form)),
+            Some(field) => Err(document.invalid_field(field.name, "is damaged", field.form)),
             None => Ok(Some(Self { stored, ..record })),
         }
     }
