@@ -67,14 +67,14 @@ impl LineParser {
 /// Refuses text that cannot be split into lines at LF bytes.
 fn check_encoding(first_line: &[u8]) -> Result<(), CommandError> {
     let (problem, fix) = if has_wide_mark(first_line) {
-        ("is UTF-16 or UTF-32", "iconv -f UTF-16 -t UTF-8")
+        ("is UTF-16 or UTF-32", "to UTF-8")
     } else if str::from_utf8(first_line).is_ok_and(|text| text.contains('\r')) {
-        ("has lines that end in CR without LF", r"tr '\r' '\n'")
+        ("has lines that end in CR without LF", r"with `tr '\r' '\n'`")
     } else {
         return Ok(());
     };
     Err(CommandError::Usage(format!(
-        "stdin {problem}; nothing was sent. Convert it with `{fix}`, or add --verbatim"
+        "stdin {problem}; nothing was sent. Convert it {fix}, or add --verbatim"
     )))
 }
 
