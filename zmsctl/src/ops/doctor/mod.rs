@@ -15,6 +15,7 @@ mod links;
 mod load;
 mod members;
 mod migration;
+mod outdated;
 mod plain_groups;
 mod reads;
 mod registry;
@@ -87,6 +88,7 @@ impl Request {
             clusters.into_iter().chain(unread).chain(members).chain(fences).chain(loads).chain(links),
         );
         findings.extend(copies.into_iter().chain(defaults).chain(configs));
+        findings.extend(outdated::check(&admin, &snapshot).await);
         findings.extend(java_settings::check(&admin, &snapshot).await);
         findings.extend(Box::pin(late_java::check(context, &snapshot)).await?);
         findings.extend(migration::check(context, &snapshot, self, &responding).await?);
