@@ -4,7 +4,7 @@ use zms_core::migration::failover::standby_of;
 use zms_sdk_client::{ClusterName, GroupName, TopicName};
 use zms_sdk_operator::{
     admin::{Admin, AdminError, TopicMeta},
-    migration::{Check, CheckStatus, FailoverState, TopicStatus},
+    migration::{Blocker, Cause, Check, CheckStatus, FailoverState, TopicStatus},
 };
 
 use crate::{context::Context, error::CommandError, ops::migration::checklist::Checklist};
@@ -49,7 +49,15 @@ pub(crate) fn refusal<'a>(
         format!("{}{remedy}", check.detail)
     };
     let blocks = checks.into_iter().filter(|check| check.status == CheckStatus::Block);
-    let blocks = Checklist(blocks.cloned().collect()).with_each_outage_once();
+    // The checks of a standby do not note timeouts, so each failed read of a cluster counts as its outage.
+    let with_outage = |check: &Check| match &check.cause {
+        Cause::FailedRead(cluster) => check.clone().because(Cause::Outage(cluster.clone())),
+        Cause::Refusal(refusal) if let Blocker::NoAnswer { fact, .. } = &**refusal => {
+            check.clone().because(Cause::Outage(fact.cluster().clone()))
+        }
+        _ => check.clone(),
+    };
+    let blocks = Checklist(blocks.map(with_outage).collect()).with_each_outage_once();
     let blocks: Vec<_> = blocks.iter().map(describe).collect();
     (!blocks.is_empty())
         .then(|| format!("{standby} would not work as the standby of {topic}: {}", blocks.join("; ")))
