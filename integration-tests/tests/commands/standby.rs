@@ -101,7 +101,7 @@ fn a_topic_is_protected_only_while_everything_that_a_failover_needs_is_there() {
 
     let too_old = "the client library of producer old is too old to try the standby";
     deployment.register("/zms/topic/$T/old", "");
-    await_obstacle(too_old);
+    await_obstacle("1 of 2 producers");
     deployment.register("/zms/topic/$T/second", REPORTING);
     let shown = deployment.run("topic show $T -o json --wait 60s").expect(0).json();
     assert_eq!([&shown["failover"], &shown["failoverReason"]], ["protected", too_old]);
