@@ -196,3 +196,24 @@ fn an_empty_or_unreachable_registry_is_a_finding() {
     let report = silent.run(&["doctor", "--wait", "1s", "-o", "json"]).expect(6).json();
     assert_found(&report, "error", "registry", "unavailable");
 }
+
+#[test]
+fn a_client_before_version_0_1_5_is_named() {
+    let operator = Operator::with_clusters();
+    let name = operator.topic_and_group("1");
+    let registration = format!("/zms/topic/{name}/10.0.0.7||pod||0.1.4||now||1");
+    operator.create_nodes(&[(&registration, r#"{"proto":4,"role":"producer"}"#)]);
+    let report = operator.json(&["doctor", "--topic", &name, "-o", "json"]);
+    assert_found(&report, "warning", &format!("topic {name}"), "older than 0.1.5: pod at 10.0.0.7");
+}
+
+#[test]
+fn a_damaged_migration_record_is_not_shown_as_idle() {
+    let operator = Operator::with_clusters();
+    let name = operator.topic_and_group("1");
+    let record = r#"{"schema":1,"phase":"idle","barriers":[5]}"#;
+    operator.create_nodes(&[(&format!("/zms/migration/{name}"), record)]);
+    let error = operator.run(&["migrate", "status", &name]).expect(7).stderr;
+    let error = error.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(error.contains("barriers is damaged") && error.contains("ZooKeeper's own client"), "{error}");
+}

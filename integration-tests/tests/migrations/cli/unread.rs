@@ -6,7 +6,7 @@ use zms_integration_tests::{
     child,
     cli::{Exited, Operator, QUICK, assert_contains, check},
     deployment::Deployment,
-    kafka::{PlainRecord, write_records},
+    kafka::{PlainRecord, commit, write_records},
     services::Shared,
     wait::retry,
 };
@@ -241,4 +241,19 @@ fn a_consumer_that_stops_with_nothing_to_read_causes_only_a_warning() {
     let handled = fixture.done("consume $T --max 1");
     assert!(handled.contains("two") && !handled.contains("one"), "{handled}");
     fixture.done("migrate verify $T");
+}
+
+#[test]
+fn the_plan_of_a_drain_names_every_instance_that_it_would_strand() {
+    let fixture = Deployment::new(Shared::get().a(), Shared::get().b(), "");
+    fixture.done("group add $T --topic $T --broadcast");
+    fixture.done("produce $T unread --partition 0 --count 3");
+    let instances = ["$T.web1", "$T.web2"];
+    for instance in instances {
+        commit(fixture.source(), &fixture.expand(instance), &fixture.topic, 1);
+    }
+    let plan = fixture.run("cluster drain a --to b --plan").expect(5).stdout;
+    for instance in instances {
+        assert_contains(&plan, &fixture.expand(instance));
+    }
 }
