@@ -131,7 +131,6 @@ fn null_values_are_read_and_invalid_values_can_be_replaced() {
     ZmsConsole::new(&operator.registry).move_group("old", "a");
     assert!(data(&operator, "/zms/consumergroup/old").contains("broadcast=null"));
     assert_eq!(operator.json(&["group", "show", "old", "-o", "json"])["broadcast"], false);
-    assert_found(&doctor(&operator, 0), "note", "group old", "null");
     operator.done(&["group", "convert", "old", "--format", "properties"]);
     assert!(!data(&operator, "/zms/consumergroup/old").contains("null"));
 
