@@ -1,8 +1,9 @@
 //! Consuming messages by group name.
 //!
-//! A [`Subscription`] joins its consumer group on the cluster that the group's route names. A poll loop reads
-//! that cluster and never waits for a handler, while a pool of workers calls the handler. [`Ordering`]
-//! selects which messages are handled sequentially: those of a partition, those of a key, or none.
+//! A [`Subscription`](crate::Subscription) joins its consumer group on the cluster that the group's route
+//! names. A poll loop reads that cluster and never waits for a handler, while a pool of workers calls the
+//! handler. [`Ordering`] selects which messages are handled sequentially: those of a partition, those of a
+//! key, or none.
 //!
 //! Delivery is at least once. An offset is committed only when every earlier message is done, skipped by the
 //! retry policy, or acknowledged by the dead-letter topic.

@@ -92,7 +92,7 @@ pub trait ProducerClient: Send + Sync + fmt::Debug {
     /// Blocking: checks that a broker responds, for a failover decision.
     ///
     /// # Errors
-    /// [`EngineError`]. Only [`FailureKind::Unreachable`] means that the cluster is down.
+    /// [`EngineError`]. Only [`Unreachable`](super::FailureKind::Unreachable) means that the cluster is down.
     fn ping(&self, topic: &TopicName, timeout: Duration) -> Result<(), EngineError>;
 
     /// Blocking: connects to the topic's partition leaders, so that its first records do not wait for that.

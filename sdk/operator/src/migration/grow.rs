@@ -90,7 +90,7 @@ impl Migrator {
         Ok(Box::pin(preflight::grow::run(&self.shared, topic, options, &coordinator, state)).await)
     }
 
-    /// Adds partitions to a topic, and keeps the order per key. The increase is a migration in [`Mode::grow`](super::Mode::grow)
+    /// Adds partitions to a topic, and keeps the order per key. The increase is a migration in [`Mode::Grow`](super::Mode::grow)
     /// from the topic's cluster to itself, so [`status`](Self::status), [`resume`](Self::resume) and
     /// [`abort`](Self::abort) apply to it.
     ///
