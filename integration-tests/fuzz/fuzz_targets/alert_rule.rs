@@ -30,9 +30,9 @@ mod ops {
 use std::time::Duration;
 
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
-use zms_sdk_operator::admin::Entry;
 use tokio::time::Instant;
 use zms_fuzz::assert_one_line;
+use zms_sdk_operator::admin::Entry;
 
 use crate::{
     alert::{AlertState, Transition},

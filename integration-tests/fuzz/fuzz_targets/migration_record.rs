@@ -35,8 +35,7 @@ fuzz_target!(|data: &[u8]| {
     if let Some(encoded) = round_trip(data, CutoverOffsets::parse, CutoverOffsets::encode) {
         check_unknown_fields(data, &encoded, OFFSETS_FIELDS);
     }
-    if let Some(encoded) = round_trip(data, GroupRecord::parse, GroupRecord::encode)
-    {
+    if let Some(encoded) = round_trip(data, GroupRecord::parse, GroupRecord::encode) {
         check_unknown_fields(data, &encoded, GROUP_FIELDS);
     }
     round_trip(data, History::parse, History::encode);

@@ -12,9 +12,9 @@ mod registry {
 use std::{collections::BTreeMap, fs, sync::Arc};
 
 use libfuzzer_sys::{fuzz_mutator, fuzz_target};
-use zms_sdk_client::registry::port::Node;
 use zms_core::metadata::ChangeId;
 use zms_fuzz::{SECRET, assert_one_line, temporary_file};
+use zms_sdk_client::registry::port::Node;
 
 type Nodes = BTreeMap<Arc<str>, Option<Node>>;
 
