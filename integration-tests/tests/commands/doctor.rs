@@ -210,10 +210,9 @@ fn a_client_before_version_0_1_5_is_named() {
 #[test]
 fn a_damaged_migration_record_is_not_shown_as_idle() {
     let operator = Operator::with_clusters();
-    let name = operator.topic_and_group("1");
     let record = r#"{"schema":1,"phase":"idle","barriers":[5]}"#;
-    operator.create_nodes(&[(&format!("/zms/migration/{name}"), record)]);
-    let error = operator.run(&["migrate", "status", &name]).expect(7).stderr;
+    operator.create_nodes(&[("/zms/topic/t", "clusterName=a"), ("/zms/migration/t", record)]);
+    let error = operator.run(&["migrate", "status", "t"]).expect(7).stderr;
     let error = error.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(error.contains("barriers is damaged") && error.contains("ZooKeeper's own client"), "{error}");
 }

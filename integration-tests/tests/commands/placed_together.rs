@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 use zms_integration_tests::{
-    cli::{QUICK, assert_contains, letter, pool_with_a_full_cluster},
+    cli::{QUICK, letter, pool_with_a_full_cluster},
     deployment::Deployment,
     kafka::write_records,
+    wait::await_that,
 };
 
 fn standbys(fixture: &Deployment) -> Value {
@@ -19,11 +20,11 @@ fn they_share_a_standby_and_a_move_and_unreplayed_letters_outlive_their_source()
     fixture.done("topic set $T --standby --wait 60s");
     assert_eq!(standbys(&fixture), json!(["b", "b", "b"]));
     fixture.done("topic set failed.$T --no-standby");
-    let shown = fixture.run("topic show $T -o json --wait 60s").expect(0).json();
-    assert_contains(
-        shown["failoverReason"].as_str().unwrap(),
-        "does not keep the topic itself from failing over",
-    );
+    // While a probe of a busy shared cluster fails, the status reports that outage instead.
+    await_that("the dead-letter topic is the reason", || {
+        let shown = fixture.run("topic show $T -o json --wait 60s").expect(0).json();
+        shown["failoverReason"].as_str().unwrap().contains("does not keep the topic itself from failing over")
+    });
     fixture.done("topic set $T --no-standby");
     assert_eq!(standbys(&fixture), json!([null, null, null]));
 
