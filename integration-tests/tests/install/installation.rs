@@ -78,7 +78,7 @@ impl Installation {
         write_service(&root.join("service"));
         self.run_script(root, &add_packages_script().replace("cargo add", "cargo add -p order_service"));
         run(cargo(root).arg("build"));
-        run(cargo(root).args(["tree", "--workspace", "--depth", "0"]))
+        run(cargo(root).args(["tree", "--workspace", "--depth", "0", "--edges", "normal"]))
     }
 
     /// Runs the script `add_sdk` in a new crate, and installs the crate.
