@@ -2,9 +2,10 @@
 
 use std::fs::File;
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 
 use rustix::fs::FlockOperation;
+use tokio::net::TcpSocket;
 
 use super::error::ServiceError;
 
@@ -51,7 +52,7 @@ impl PortLease {
         if let Some(file) = &lock {
             rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive).ok()?;
         }
-        TcpListener::bind(loopback(port)).ok()?;
+        probe(port).ok()?;
         Some(Self { port, _lock: lock })
     }
 }
@@ -60,9 +61,33 @@ pub(crate) fn loopback(port: u16) -> SocketAddr {
     (Ipv4Addr::LOCALHOST, port).into()
 }
 
+/// Fails if a server listens on the port. The socket does not listen itself, because a child process that
+/// another thread is starting can hold it for a moment, and would then keep the port's server from starting.
+fn probe(port: u16) -> std::io::Result<TcpSocket> {
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(loopback(port))?;
+    Ok(socket)
+}
+
 /// Lock files are shared by all checkouts on this machine. If one cannot be created, only the bind is checked.
 fn lock_file(port: u16) -> std::io::Result<File> {
     let directory = std::env::temp_dir().join("zms-test-ports");
     std::fs::create_dir_all(&directory)?;
     File::options().create(true).append(true).open(directory.join(port.to_string()))
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use std::net::TcpListener;
+
+    use super::*;
+
+    #[test]
+    fn a_probe_finds_a_server_and_keeps_none_from_starting() {
+        let lease = PortLease::any().unwrap();
+        let _inherited = probe(lease.port()).unwrap();
+        let _server = TcpListener::bind(lease.address()).unwrap();
+        assert!(probe(lease.port()).is_err());
+    }
 }
