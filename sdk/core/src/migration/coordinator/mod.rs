@@ -42,13 +42,15 @@ mod refusal;
 mod safeguard;
 mod step;
 mod unknown_writers;
+mod warning;
 
-pub use self::blocker::{Blocker, OutdatedClient, Warning};
+pub use self::blocker::{Blocker, OutdatedClient};
 pub use self::broker_fence_choice::{FenceQuery, FenceResponse};
 pub use self::observed::{
     BrokerQuery, BrokerResponse, Client, Commit, GroupMembers, NodeState, ObservedState, PartitionEnds,
     TopicFacts, WriteState,
 };
+pub use self::warning::Warning;
 pub use access::{Acl, AclGrant, AclOperation, TopicAccess};
 pub use closing_waits::{ClosingWaits, TimerReason};
 pub use finish::ReplicationQuery;
