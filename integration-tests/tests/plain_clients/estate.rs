@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::{StreamExt, stream};
 use parking_lot::Mutex;
 use rdkafka::{
     Message as _,
@@ -28,6 +29,8 @@ use zms_sdk_operator::admin::Admin;
 
 /// The topic of the plain producer.
 pub(crate) const LOGS: &str = "app.logs-0";
+/// The services share one process. If hundreds start at once, the last ones time out waiting for their routes.
+const CONCURRENT_STARTS: usize = 20;
 
 pub(crate) struct Estate {
     pub(crate) services: Vec<Service>,
@@ -77,7 +80,7 @@ impl Estate {
         // The services of a large estate send less often, or they would leave the commands no CPU time.
         let pace = Pace::PerSecond(if scale == 1 { 5 } else { 1 });
         let services = groups.map(|topics| Service::start(&registry, &zms, topics, pace));
-        let services = block_on(futures_util::future::join_all(services));
+        let services = block_on(stream::iter(services).buffered(CONCURRENT_STARTS).collect());
         let readers: Vec<_> = logs.iter().map(|topic| PlainReader::start(source, topic)).collect();
         let writer = PlainWriter::start(source);
         for (reader, topic) in readers.iter().zip(&logs).skip(1) {
