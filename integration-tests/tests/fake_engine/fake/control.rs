@@ -38,7 +38,9 @@ impl FakeControl {
 
 impl ConsumerControl for FakeControl {
     fn topic_metadata(&self, _: Duration) -> Result<Option<TopicMetadata>, EngineError> {
-        self.respond(|state| Ok(Some(TopicMetadata { id: state.topic_id, partitions: state.partitions() })))
+        self.respond(|state| {
+            Ok(Some(TopicMetadata { id: state.topic_id, cluster: None, partitions: state.partitions() }))
+        })
     }
 
     fn pause(&self, partitions: &[i32]) {

@@ -6,6 +6,7 @@ mod backlog;
 mod crashes;
 mod group_settings;
 mod handlers;
+mod mirror;
 mod modes;
 mod offsets;
 mod rebalances;

@@ -6,7 +6,10 @@ use std::{
     time::Duration,
 };
 
-use zms_core::consumer::{backpressure::PollSize, commit_metadata::TopicId};
+use zms_core::consumer::{
+    backpressure::PollSize,
+    commit_metadata::{ClusterHash, TopicId},
+};
 
 use super::{
     failure::EngineError,
@@ -65,6 +68,8 @@ pub enum FetchObstacle {
 pub struct TopicMetadata {
     /// `None` if the broker has no topic ids.
     pub id: Option<TopicId>,
+    /// The cluster that holds the topic and the commits. `None` if the broker has no cluster id.
+    pub cluster: Option<ClusterHash>,
     /// The partition count.
     pub partitions: i32,
 }

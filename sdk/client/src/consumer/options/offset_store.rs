@@ -90,7 +90,10 @@ impl ConsumerControl for StoreControl<'_> {
     }
 
     fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
-        self.control.topic_metadata(timeout)
+        // No tool mirrors offsets that are in memory, so they must not count on another cluster.
+        let cluster = |topic: TopicMetadata| topic.cluster.filter(|_| self.offset_store.is_none());
+        let topic = self.control.topic_metadata(timeout)?;
+        Ok(topic.map(|topic| TopicMetadata { cluster: cluster(topic), ..topic }))
     }
 
     fn offsets_for_times(

@@ -126,7 +126,8 @@ pub(crate) fn detect_recreated_topic(assigned: &AssignedPartitions, current: Opt
 /// The commit replaces any old offset that reached the broker after the deletion, which a member that does not
 /// compare topic ids would trust. It also keeps a restarted member from applying `consumeFrom`.
 pub(crate) fn reset_for_new_topic(assigned: &AssignedPartitions, control: &dyn ConsumerControl) {
-    let context = CommitContext { topic_id: assigned.recreated_topic_id.get().copied(), group_start: None };
+    let context =
+        CommitContext { topic_id: assigned.recreated_topic_id.get().copied(), ..CommitContext::default() };
     let (mut offsets, mut records) = (Vec::new(), 0);
     for assignment in assigned.epochs() {
         let tracker = &assignment.progress().tracker;

@@ -7,7 +7,7 @@ use std::{
 
 use zms_core::{
     consumer::{
-        commit_metadata::{CommitContext, GroupStart, TopicId},
+        commit_metadata::{CommitContext, CommitOrigin, GroupStart},
         start_offset::{GroupHistory, ObservedCommit, StartNotice, StartOffset, StartQuery, StartRule},
     },
     metadata::ConsumeFrom,
@@ -72,6 +72,7 @@ fn look_up(
     let first = assigned.shared.history.record_assignment(&assigned.origin.topic);
     let topic = control.topic_metadata(remaining())?;
     let (topic_id, partition_count) = (topic.and_then(|topic| topic.id), topic.map(|topic| topic.partitions));
+    let cluster = topic.and_then(|topic| topic.cluster);
     if detect_recreated_topic(assigned, topic_id) {
         // The next client starts the partitions.
         return Ok(BTreeMap::new());
@@ -79,6 +80,7 @@ fn look_up(
     assigned.identify(topic_id);
     if let Some(id) = topic_id {
         assigned.committer.common_metadata().topic_id = Some(id);
+        assigned.committer.common_metadata().cluster = cluster;
         assigned.policy().topic_recreated |= assigned.shared.history.record_topic_id(&assigned.origin, id);
     }
     let policy = assigned.policy().clone();
@@ -95,7 +97,7 @@ fn look_up(
             }
             // Partitions that `start_at` leaves out follow `consume_from`.
             let others = commits.iter().filter(|commit| !policy.explicit.contains_key(&commit.partition));
-            group_history(assigned, others, first, topic_id, partition_count)
+            group_history(assigned, others, first, partition_count)
         }
     };
     let commits: BTreeMap<i32, &CommittedOffset> =
@@ -106,6 +108,7 @@ fn look_up(
         partition,
         log: log.low..log.high,
         topic_id,
+        cluster,
         committed: commits.get(&partition).map(|commit| ObservedCommit {
             offset: commit.offset,
             metadata: &commit.metadata,
@@ -143,13 +146,14 @@ fn group_history<'a>(
     assigned: &AssignedPartitions,
     commits: impl Iterator<Item = &'a CommittedOffset>,
     first: FirstAssignment,
-    topic_id: Option<TopicId>,
     partition_count: Option<i32>,
 ) -> GroupHistory<'static> {
     let contexts: Vec<_> =
         commits.map(|commit| CommitContext::decode(commit.offset, &commit.metadata)).collect();
     let mut own = assigned.committer.common_metadata();
-    let current = contexts.iter().filter(|context| !context.is_of_other_topic(topic_id));
+    let current = contexts
+        .iter()
+        .filter(|context| context.origin(own.topic_id, own.cluster) != CommitOrigin::DeletedTopic);
     let starts = current.filter_map(|context| context.group_start).chain(own.group_start);
     own.group_start = starts.min_by_key(|start| start.timestamp_ms);
     match own.group_start {

@@ -7,9 +7,10 @@ use std::{
 };
 
 use rdkafka::client::ClientContext;
-use zms_core::migration::failover::Placement;
+use zms_core::{consumer::commit_metadata::ClusterHash, migration::failover::Placement};
 
 use super::{
+    client::cluster_id,
     code::ErrorCode,
     handle::Client,
     raw::{pointers, succeeded, text},
@@ -48,7 +49,8 @@ pub(crate) fn topic_metadata(
     timeout: Duration,
 ) -> Result<TopicMetadata, ErrorCode> {
     let partitions = i32::try_from(topic_partitions(client, topic, timeout)?.len()).unwrap_or(i32::MAX);
-    Ok(TopicMetadata { id: client.log.topic_ids.get(topic), partitions })
+    let cluster = cluster_id(client, Duration::ZERO).map(|id| ClusterHash::of(&id));
+    Ok(TopicMetadata { id: client.log.topic_ids.get(topic), cluster, partitions })
 }
 
 /// The partitions of each topic.

@@ -186,6 +186,6 @@ impl ConsumerControl for RocketMqConsumer {
 
     fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError> {
         let partitions = self.io.wait(timeout, self.shared.route())?.info().partitions;
-        Ok(Some(TopicMetadata { id: None, partitions }))
+        Ok(Some(TopicMetadata { id: None, cluster: None, partitions }))
     }
 }

@@ -39,7 +39,7 @@ impl GroupStartStore {
 
 impl Shared {
     pub(super) async fn write_group_start(&self, start: GroupStart) {
-        let value = CommitContext { topic_id: None, group_start: Some(start) }.append_to(0, "");
+        let value = CommitContext { group_start: Some(start), ..CommitContext::default() }.append_to(0, "");
         let request = self.start_request(request::PUT_VALUE).field("value", value);
         let write = async |server: Arc<Connection>| server.call(request.clone()).await;
         if !matches!(timeout(TIMEOUT, self.cluster.on_name_servers(write)).await, Ok(Ok(_))) {

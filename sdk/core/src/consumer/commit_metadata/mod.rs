@@ -5,7 +5,7 @@
 //! and must not change:
 //!
 //! ```text
-//! zms1 start:<id> done:<base64url> topic:<id>@<offset> since:<ms>/<partitions> unregistered
+//! zms1 start:<id> done:<base64url> topic:<id>@<offset> cluster:<hash> since:<ms>/<partitions> unregistered
 //! ```
 //!
 //! Words are separated by spaces. The first is the version, and readers ignore words that they do not know. Other
@@ -16,7 +16,7 @@ mod context;
 mod done_set;
 mod done_word;
 
-pub use context::{CommitContext, GroupStart, TopicId};
+pub use context::{ClusterHash, CommitContext, CommitOrigin, GroupStart, TopicId};
 pub use done_set::DoneSet;
 
 /// The first word: the format's version.

@@ -11,7 +11,9 @@ use std::ops::Range;
 
 pub use self::{rule::StartRule, unread::unread_offsets};
 use crate::{
-    consumer::commit_metadata::{CommitContext, CommitMetadata, DoneSet, GroupStart, StartTag, TopicId},
+    consumer::commit_metadata::{
+        ClusterHash, CommitContext, CommitMetadata, CommitOrigin, DoneSet, GroupStart, StartTag, TopicId,
+    },
     metadata::ConsumeFrom,
 };
 
@@ -24,6 +26,8 @@ pub struct StartQuery<'a> {
     pub log: Range<i64>,
     /// The topic's current id, if the broker has topic ids.
     pub topic_id: Option<TopicId>,
+    /// The topic's cluster, if the broker has a cluster id.
+    pub cluster: Option<ClusterHash>,
     /// The group's offset on this partition.
     pub committed: Option<ObservedCommit<'a>>,
     /// The start policy for a new group.
@@ -105,6 +109,7 @@ impl StartQuery<'_> {
             partition,
             log,
             topic_id: None,
+            cluster: None,
             committed: Some(ObservedCommit { offset, metadata: "", is_explicit: false }),
             consume_from: ConsumeFrom::Earliest,
             history: GroupHistory::Established,
@@ -126,9 +131,7 @@ impl StartQuery<'_> {
 
     /// Decides where the partition starts.
     pub fn decide(&self) -> StartOffset {
-        let valid = self.committed.filter(|commit| {
-            !CommitContext::decode(commit.offset, commit.metadata).is_of_other_topic(self.topic_id)
-        });
+        let valid = self.committed.and_then(|commit| self.trusted(commit));
         let index = usize::try_from(self.partition).unwrap_or(usize::MAX);
         match (valid, self.history) {
             (_, GroupHistory::Migrating(rule)) => self.migrate(rule, index, valid),
@@ -150,6 +153,18 @@ impl StartQuery<'_> {
                 self.skip_to(self.timestamp_offset.unwrap_or(self.log.end))
             }
             (None, _) => StartOffset::uncommitted(self.log.start),
+        }
+    }
+
+    /// Returns as much of a commit as applies to this log.
+    fn trusted<'a>(&self, commit: ObservedCommit<'a>) -> Option<ObservedCommit<'a>> {
+        match CommitContext::decode(commit.offset, commit.metadata).origin(self.topic_id, self.cluster) {
+            CommitOrigin::ThisTopic => Some(commit),
+            CommitOrigin::DeletedTopic => None,
+            // It says nothing about the records that producers have sent here since the cutover.
+            CommitOrigin::OtherCluster if matches!(self.history, GroupHistory::Migrating(_)) => None,
+            // The tool has translated only the offset. The done offsets above it may be other records here.
+            CommitOrigin::OtherCluster => Some(ObservedCommit { metadata: "", ..commit }),
         }
     }
 

@@ -19,6 +19,7 @@ fn query(committed: Option<(i64, &str)>) -> StartQuery<'_> {
         partition: 1,
         log: 10..100,
         topic_id: TopicId::new(0xa),
+        cluster: Some(ClusterHash::of("here")),
         committed: committed.map(|(offset, metadata)| ObservedCommit {
             offset,
             metadata,
@@ -89,6 +90,27 @@ fn decision_table() {
             }
         }
     }
+}
+
+#[test]
+fn a_commit_for_another_topic_is_trusted_only_if_it_names_another_cluster() {
+    let progress = CommitMetadata { start: None, done: [62].into_iter().collect() }.encode(60, 4000);
+    let decide = |written_on: Option<&str>, history| {
+        let cluster = written_on.map(ClusterHash::of);
+        let context = CommitContext { topic_id: TopicId::new(0xb), cluster, group_start: None };
+        let metadata = context.append_to(60, &progress);
+        StartQuery { history, ..query(Some((60, &metadata))) }.decide()
+    };
+    let rule = migration(&[0, 50]);
+    for &history in ANY_HISTORY {
+        let without_done_offsets = StartOffset { committed: Some(60), ..StartOffset::uncommitted(60) };
+        assert_eq!(decide(Some("there"), history), without_done_offsets);
+        for written_on in [Some("here"), None] {
+            let start = decide(written_on, history);
+            assert_eq!((start.offset, start.notice), (10, Some(TopicRecreated)));
+        }
+    }
+    assert_eq!(decide(Some("there"), Migrating(&rule)).offset, 50);
 }
 
 #[test]

@@ -51,6 +51,7 @@ mod tests {
                     partition: 0,
                     log: log.clone(),
                     topic_id: None,
+                    cluster: None,
                     committed: committed.map(commit),
                     consume_from,
                     history,
