@@ -73,6 +73,10 @@ pub(crate) struct MigrationFlags {
     /// Limit the copy to this many bytes per second, such as 20MiB, over all topics. Default: unlimited.
     #[arg(long, value_parser = copy_rate, value_name = "BYTES", requires = "copy")]
     pub(crate) copy_rate: Option<NonZeroU64>,
+    /// Say whether a group without the SDK and without commits reads the whole topic at each start. With no,
+    /// it gets start offsets behind the copied records. Repeatable.
+    #[arg(long, value_parser = history_answer, value_name = "GROUP=yes|no", requires = "copy")]
+    loads_history: Vec<(String, bool)>,
     /// Migrate although groups without the SDK are running. They receive no new messages until you restart them
     /// on the new cluster, when `zmsctl migrate wait` returns.
     #[arg(long)]
@@ -203,6 +207,8 @@ impl MigrationFlags {
         };
         let options = self.await_producers.into_iter().fold(options, MigrationOptions::await_producers);
         let options = if self.copy_history { options.copy_history() } else { options };
+        let answers = self.loads_history.iter();
+        let options = answers.fold(options, |options, (group, loads)| options.loads_history(group, *loads));
         if self.legacy { options.accept_legacy() } else { options }
     }
 }
@@ -249,6 +255,15 @@ pub(crate) fn copy_rate(text: &str) -> Result<NonZeroU64, String> {
     bytes
         .and_then(NonZeroU64::new)
         .ok_or_else(|| "expected bytes per second above 0, such as 512KiB or 20MiB".to_owned())
+}
+
+/// Brokers accept any character in a group's name, so the last `=` ends it.
+fn history_answer(text: &str) -> Result<(String, bool), String> {
+    match text.rsplit_once('=').filter(|(group, _)| !group.is_empty()) {
+        Some((group, "yes")) => Ok((group.to_owned(), true)),
+        Some((group, "no")) => Ok((group.to_owned(), false)),
+        _ => Err("expected GROUP=yes or GROUP=no".to_owned()),
+    }
 }
 
 /// The coordinator name that is stored in the migration record.

@@ -84,7 +84,7 @@ fn a_reader_that_copies_either_tag_into_its_commits_is_not_rewound() {
 }
 
 #[test]
-fn a_reader_that_never_commits_gets_no_offsets_behind_a_history_copy() {
+fn a_reader_that_loads_the_history_gets_no_offsets_behind_a_history_copy() {
     for is_imported in [false, true] {
         let fixture = deployment("--config cleanup.policy=compact");
         fixture.done("produce $T value --key key --partition 0");
@@ -94,8 +94,9 @@ fn a_reader_that_never_commits_gets_no_offsets_behind_a_history_copy() {
             // The migration would otherwise wait for a backlog that is never committed.
             fixture.done("group set $T-job --consume-from latest");
         }
-        fixture.migrate("--copy-history --accept-restarts").expect(0);
+        fixture.migrate("--copy-history --accept-restarts --loads-history $T-job=yes").expect(0);
         drop(loader);
+        fixture.done("produce $T later --key key --partition 0");
         fixture.run("migrate wait $T --until moved --timeout 1ms").expect(33);
         fixture.expect_state(JOB, "readingSource");
 
@@ -138,15 +139,22 @@ fn a_resume_commits_what_a_killed_growth_owes_and_only_for_the_groups_from_befor
 }
 
 #[test]
-fn a_reader_without_commits_has_not_moved_if_it_may_have_started_behind_a_new_record() {
+fn an_idle_group_without_commits_blocks_a_history_copy_and_then_starts_behind_it() {
     let fixture = deployment("");
     fixture.produce("old\n");
     let idle = fixture.join(fixture.source(), JOB);
-    let plan = fixture.migrate("--copy-history --accept-restarts --plan -o json").expect(0).json();
-    check(&plan, "warn", "auto.offset.reset=latest");
-    fixture.migrate("--copy-history --accept-restarts").expect(0);
-    drop(idle);
+    let options = "--copy-history --accept-stranded-consumers";
+    for answers in ["", "--loads-history other=no"] {
+        let plan = fixture.migrate(&format!("{options} {answers} --plan -o json")).expect(5).json();
+        check(&plan, "block", "-job has never committed");
+    }
+    fixture.migrate(&format!("{options} --loads-history $T-job")).expect(2);
+
+    fixture.migrate("--copy-history --accept-restarts --loads-history $T-job=no").expect(0);
     fixture.produce("new\n");
-    let _idle = fixture.join(fixture.target(), JOB);
-    fixture.expect_state(JOB, "unknown");
+    fixture.expect_state(JOB, "ready");
+    drop(idle);
+    fixture.done("migrate wait $T $T-job --timeout 30s");
+    assert_eq!(fixture.run_job(fixture.target(), JOB, "$T"), ["new"]);
+    fixture.expect_state(JOB, "moved");
 }

@@ -1,6 +1,6 @@
 //! What an operator can do about the finding of a check.
 
-use std::{fmt, time::Duration};
+use std::{collections::BTreeMap, fmt, time::Duration};
 
 use super::{Mode, Risk};
 use crate::{
@@ -57,6 +57,8 @@ pub struct JointMigration {
     pub accepts_legacy: bool,
     /// Whether it copies the history.
     pub copies_history: bool,
+    /// Whether each of these plain groups loads the history at every start.
+    pub history_loaders: BTreeMap<String, bool>,
     /// The accepted risks that apply to all of the topics.
     pub accepted: Vec<Risk>,
     /// How long the source must have had no write before it is closed.
@@ -66,12 +68,15 @@ pub struct JointMigration {
 impl JointMigration {
     /// Returns the command that starts it. `accept` adds the words that accept a risk.
     pub fn command(&self, accept: impl Fn(Command, Risk) -> Command) -> Command {
+        let answers = self.history_loaders.iter();
+        let answers = answers.map(|(group, loads)| format!("{group}={}", if *loads { "yes" } else { "no" }));
         let command = zmsctl!("topic migrate")
             .each("{}", &self.topics)
             .words("--to {}", &[&self.to])
             .each("--mode {}", Some(&self.mode).filter(|mode| **mode != Mode::Ordered))
             .flag("--legacy", self.accepts_legacy)
-            .flag("--copy-history", self.copies_history);
+            .flag("--copy-history", self.copies_history)
+            .each("--loads-history {}", answers);
         let command = self.accepted.iter().copied().fold(command, accept);
         command.each("--await-producers {}", self.awaits_producers.map(|period| format!("{period:?}")))
     }

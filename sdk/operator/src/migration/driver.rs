@@ -38,7 +38,7 @@ use super::{
     late_java,
     migrator::Migrator,
     open_source,
-    options::PreflightScope,
+    options::{MigrationOptions, PreflightScope},
     pause_timer::PauseTimer,
     placeholder_members::{PlaceholderMembers, waiting_java_groups},
     preflight::{DrainCache, PreflightGate, recheck_java_entries},
@@ -209,6 +209,7 @@ impl Driver {
             }
             if let Some(options) = &options {
                 target::create_broadcast_groups(&self.shared.clusters, &self.topic, &state, options).await?;
+                Box::pin(self.store_history_loaders(&state, options)).await?;
             }
             // The checks of a failover are brief, and its first write fails if an entry has changed.
             if !is_failover {
@@ -417,6 +418,23 @@ impl Driver {
         try_join_all(guards).await
     }
 
+    /// Stores the operator's answers before the migration begins, so that whoever resumes it has them.
+    async fn store_history_loaders(
+        &self,
+        state: &ObservedState,
+        options: &MigrationOptions,
+    ) -> Result<(), MigrationError> {
+        let answers = &options.history_loaders;
+        let source = state.topic.as_ref().map(|entry| &entry.value.cluster);
+        let Some(source) = source.filter(|_| options.copies_history && !answers.is_empty()) else {
+            return Ok(());
+        };
+        let scans = self.batch.as_ref().map_or(&*self.shared.scans, |batch| &batch.groups);
+        let shared = &self.shared.patient();
+        let scan = scans.get(&shared.clusters, source, SCAN_AGE).await;
+        Inquiry::new(shared, &self.topic).searching(source, scan).declare(answers).await
+    }
+
     /// Remembers the plain groups and commits their start offsets, before any producer is paused. Returns
     /// `true` if `state` is outdated afterwards.
     async fn prepare_plain_groups(&mut self, state: &ObservedState) -> Result<bool, MigrationError> {
@@ -516,7 +534,7 @@ impl Driver {
             match store::plain_group(&shared, &self.topic, group.as_str()).await {
                 Ok(None) => {}
                 // A registered plain group gets the same start offsets as an unregistered one.
-                Ok(Some(plain)) if plain.never_commits && offsets.iter().any(|offset| *offset > 0) => {
+                Ok(Some(plain)) if plain.may_load_history() && offsets.iter().any(|offset| *offset > 0) => {
                     self.coordinator.leave_without_offsets(group.clone());
                     self.coordinator.acted(&action, Ok(()));
                     return Ok(());

@@ -1,6 +1,10 @@
 //! The options of a new migration.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use tokio::time::Instant;
 use zms_core::{
@@ -21,6 +25,8 @@ pub struct MigrationOptions {
     pub(super) copies_history: bool,
     /// The topics of a drain that get a history copy although the others do not.
     pub(super) copied_topics: Arc<BTreeSet<TopicName>>,
+    /// Whether each of these plain groups loads the history at every start.
+    pub(super) history_loaders: BTreeMap<String, bool>,
     /// The topic is a retry or dead-letter topic that follows the topic of its group.
     pub(super) is_taken_along: bool,
     /// Another process may be running the same drain, and may start this migration first.
@@ -78,6 +84,7 @@ impl MigrationOptions {
             accepts_legacy: false,
             copies_history: false,
             copied_topics: Arc::default(),
+            history_loaders: BTreeMap::new(),
             is_taken_along: false,
             joins_others: false,
             accepted_risks: Vec::new(),
@@ -151,6 +158,15 @@ impl MigrationOptions {
     #[must_use]
     pub fn copy_history_of(mut self, topics: BTreeSet<TopicName>) -> Self {
         self.copied_topics = Arc::new(topics);
+        self
+    }
+
+    /// Says whether a plain group that has never committed reads the topic from its beginning at every start.
+    /// If it does, it gets no start offsets. Otherwise it gets offsets behind the copied records. A running
+    /// group without commits blocks a [history copy](Self::copy_history) until this is known.
+    #[must_use]
+    pub fn loads_history(mut self, group: impl Into<String>, loads_history: bool) -> Self {
+        self.history_loaders.insert(group.into(), loads_history);
         self
     }
 

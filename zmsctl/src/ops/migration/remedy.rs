@@ -78,6 +78,7 @@ mod tests {
             mode: Mode::Ordered,
             accepts_legacy: false,
             copies_history: true,
+            history_loaders: [].into(),
             accepted: vec![Risk::ConsumerRestarts],
             awaits_producers: None,
         };

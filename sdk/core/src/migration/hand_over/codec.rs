@@ -20,6 +20,7 @@ const KNOWN: &[&str] = &[
     "topics",
     "streams",
     "neverCommits",
+    "loadsHistory",
     "runsOn",
     "dismissed",
     "current",
@@ -85,6 +86,7 @@ impl PlainGroup {
             topics: list("topics").filter_map(Value::as_str).map(str::to_owned).collect(),
             has_streams_protocol: flag("streams"),
             never_commits: flag("neverCommits"),
+            loads_history: document.value("loadsHistory").and_then(Value::as_bool),
             runs_on: runs_on.map_err(|_| document.wrong("runsOn", "a cluster name"))?,
             is_dismissed: flag("dismissed"),
             current: position("current", document.value("current"))?,
@@ -116,6 +118,7 @@ impl PlainGroup {
             .put("topics", self.topics.iter().cloned().collect::<Vec<_>>())
             .put("streams", self.has_streams_protocol)
             .put("neverCommits", self.never_commits)
+            .put_some("loadsHistory", self.loads_history)
             .put("runsOn", self.runs_on.as_str())
             .put("dismissed", self.is_dismissed)
             .put("current", self.current.to_value())

@@ -20,6 +20,8 @@ pub struct PlainGroup {
     /// It has never been seen with an offset of its own in this topic. It may load the whole topic at each
     /// start, or start at the end and have had nothing to read yet.
     pub never_commits: bool,
+    /// Which of the two it does, if an operator has [said so](Self::declare).
+    pub loads_history: Option<bool>,
     /// The cluster on which it was last seen to run.
     pub runs_on: ClusterName,
     /// An operator has declared it gone, and it has not run since.
@@ -46,6 +48,7 @@ impl PlainGroup {
             topics: BTreeSet::new(),
             has_streams_protocol: false,
             never_commits: false,
+            loads_history: None,
             runs_on: cluster.clone(),
             is_dismissed: false,
             current: Position::new(cluster.clone(), Start::Used),
@@ -62,6 +65,22 @@ impl PlainGroup {
     pub fn note_earlier_move(&mut self) {
         self.current.start = Start::Kept;
         self.current.was_used = true;
+    }
+
+    /// Takes an operator's word on whether a group without commits loads the whole topic at each start. One
+    /// that does not has started at the end, so it does not need the records that the topic has now.
+    pub fn declare(&mut self, loads_history: bool, copies: &Copies) {
+        let is_new = self.never_commits && self.loads_history != Some(loads_history);
+        let is_on_home = self.runs_on == self.current.cluster;
+        let Some(Ok(copy)) = copies.get(&self.runs_on).filter(|_| is_new && is_on_home) else { return };
+        self.loads_history = Some(loads_history);
+        self.current.next =
+            copy.logs.iter().map(|log| if loads_history { log.start } else { log.high }).collect();
+    }
+
+    /// Returns whether start offsets could hide records that the group needs at each of its starts.
+    pub fn may_load_history(&self) -> bool {
+        self.never_commits && self.loads_history != Some(false)
     }
 
     /// Adds the moves of the topic that the positions do not reflect yet.
@@ -196,10 +215,11 @@ impl PlainGroup {
             }
         } else if std::mem::take(&mut self.is_dismissed) {
             self.current.start = Start::Used;
-        } else if self.never_commits && self.current.start == Start::AfterCopy {
+        } else if self.may_load_history() && self.current.start == Start::AfterCopy {
             // It may have started at the end, which skips only the records that have followed the copy.
             let copy = copies.get(&self.runs_on).and_then(|copy| copy.as_ref().ok());
-            if copy.is_some_and(|copy| self.current.unread(copy).is_empty()) {
+            let has_nothing_to_skip = copy.is_some_and(|copy| self.current.unread(copy).is_empty());
+            if self.loads_history == Some(true) || has_nothing_to_skip {
                 self.current.start = Start::Used;
                 // It needs the copied records too, at each of its starts.
                 self.current.next.clear();
@@ -234,7 +254,7 @@ impl PlainGroup {
     /// offsets hold only transaction markers and gaps.
     pub fn conclude(&mut self, route: &Route, copies: &Copies, without_records: &BTreeSet<ClusterName>) {
         let has_started = matches!(self.current.start, Start::Used | Start::Bypassed);
-        if self.never_commits
+        if self.may_load_history()
             && has_started
             && let Some((source, arrival)) = self.former.last_mut().zip(route.arrivals.last())
             && source.cluster == arrival.from
@@ -312,13 +332,13 @@ impl PlainGroup {
 
     /// Returns the positions on which the group may have to start, with their facts.
     pub fn starts_mut<'a>(&mut self, copies: &'a Copies) -> Vec<(&mut Position, &'a CopyState)> {
-        let (is_dismissed, never_commits) = (self.is_dismissed, self.never_commits);
+        let (is_dismissed, may_load) = (self.is_dismissed, self.may_load_history());
         let prepared = self.prepared.iter_mut().map(|(_, position)| position);
         let positions = prepared.chain([&mut self.current]).chain(&mut self.former);
         let with_facts =
             positions.filter_map(|position| Some((copies.get(&position.cluster)?.as_ref().ok()?, position)));
-        // A group that never commits would begin behind the hidden records at each of its starts.
-        let is_wanted = |it: &Position, copy| !(is_dismissed || (never_commits && it.hides_records(copy)));
+        // A group that loads the history would begin behind the hidden records at each of its starts.
+        let is_wanted = |it: &Position, copy| !(is_dismissed || (may_load && it.hides_records(copy)));
         with_facts.filter(|(copy, it)| is_wanted(it, copy)).map(|(copy, it)| (it, copy)).collect()
     }
 

@@ -82,7 +82,7 @@ impl PlainGroup {
                 Start::Unrecorded => unknown(Uncertainty::ManualSwitch),
                 _ if is_passed && unread == 0 => unknown(Uncertainty::NotFinal),
                 Start::Missing | Start::AfterCopy | Start::Kept
-                    if self.never_commits && position.hides_records(copy) =>
+                    if self.may_load_history() && position.hides_records(copy) =>
                 {
                     unknown(Uncertainty::NeverCommits)
                 }

@@ -89,6 +89,8 @@ enum Client {
     KeepsMetadata,
     /// A member that starts at the earliest offset, and never commits.
     Loader,
+    /// A member that has joined after the first record and has no commit yet, as an operator has declared.
+    Idle,
 }
 
 const PATIENT: Scenario = Scenario {
@@ -262,7 +264,11 @@ impl Model for Scenario {
             group: PlainGroup::found("g".to_owned(), &route.home, &route),
             route,
             logs: Default::default(),
-            commits: [(self.client != Client::Loader).then_some(Commit { offset: 0, tag: None }), None],
+            commits: [
+                matches!(self.client, Client::Member | Client::KeepsMetadata)
+                    .then_some(Commit { offset: 0, tag: None }),
+                None,
+            ],
             down: None,
             pointed_to: A,
             has_committed: false,
@@ -275,7 +281,13 @@ impl Model for Scenario {
             has_lost_offsets: false,
             was_seen_back: false,
         };
-        state.group.never_commits = self.client == Client::Loader;
+        state.group.never_commits = state.commits[A].is_none();
+        if self.client == Client::Idle {
+            (state.logs[A], state.handled, state.sent, state.offset) = (vec![0], [0].into(), 1, Some(1));
+            let (mut group, copies) = self.read(&state);
+            group.declare(false, &copies);
+            state.group = group;
+        }
         self.drive(&mut state);
         vec![state]
     }
@@ -361,13 +373,19 @@ impl Model for Scenario {
             }
             Action::Start(at) if state.offset.is_none() && is_up(at) => {
                 let is_advised = matches!(self.progress(last), Progress::Ready(to) | Progress::Missed(to, _) if index(&to) == at);
-                (at == state.pointed_to || is_advised || !self.is_patient).then_some(())?;
+                let can_resume = self.client != Client::Idle || state.commits[at].is_some();
+                ((at == state.pointed_to && can_resume) || is_advised || !self.is_patient).then_some(())?;
                 state.offset = Some(self.resumes_at(&state, at));
                 state.was_seen_back &= state.pointed_to == at;
                 state.has_committed &= state.pointed_to == at;
                 state.pointed_to = at;
             }
             Action::Consume if is_up(state.pointed_to) => self.consume(&mut state)?,
+            // Without a commit, any restart skips records, whether or not the topic migrates.
+            Action::Stop if self.client == Client::Idle && state.commits[state.pointed_to].is_none() => {
+                matches!(self.progress(last), Progress::Ready(_)).then_some(())?;
+                state.offset.take()?;
+            }
             Action::Stop => state.offset.take().map(drop)?,
             _ => return None,
         }
@@ -451,6 +469,12 @@ fn a_reader_that_keeps_the_tag_is_not_rewound() {
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
 fn a_reader_that_never_commits_can_read_every_log_from_its_start() {
     Scenario { client: Client::Loader, ..HASTY }.check().assert_properties();
+}
+
+#[test]
+#[cfg_attr(not(models), ignore = "slow: ./dev test models")]
+fn an_idle_group_without_commits_gets_each_new_record_once() {
+    Scenario { client: Client::Idle, ..PATIENT }.check().assert_properties();
 }
 
 #[test]

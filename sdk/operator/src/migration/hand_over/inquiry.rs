@@ -125,7 +125,9 @@ impl<'a> Inquiry<'a> {
         let is_migrating = route.is_leaving || route.closing.is_some();
         for tracked in &mut groups {
             // A coordinator needs the dismissal for as long as it could wait for the group's entry.
-            let is_needed = tracked.group.is_dismissed && is_migrating;
+            // A group without commits leaves no trace once it stops, and still needs its start offsets.
+            let is_declared = tracked.group.never_commits && !tracked.group.may_load_history();
+            let is_needed = (tracked.group.is_dismissed || is_declared) && is_migrating;
             let has_vanished = tracked.group.has_vanished(&tracked.copies) && !is_needed;
             tracked.is_obsolete = has_vanished || self.now_reads_registry(tracked, &bindings).await?;
         }
@@ -286,6 +288,13 @@ impl Tracked {
             stored,
             is_obsolete: false,
             is_worse: false,
+        }
+    }
+
+    /// Applies the operator's answer to whether the group loads the history, if there is one.
+    pub(in crate::migration) fn declare(&mut self, answers: &BTreeMap<String, bool>) {
+        if let Some(&loads_history) = answers.get(&self.group.name) {
+            self.group.declare(loads_history, &self.copies);
         }
     }
 

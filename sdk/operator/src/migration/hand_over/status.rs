@@ -174,7 +174,7 @@ impl Inquiry<'_> {
                     (None, _) => String::new(),
                 };
                 let mut remedy = format!("let it run on {on}{end}");
-                if group.current.start == Start::Missing && !group.never_commits && !route.is_leaving {
+                if group.current.start == Start::Missing && !group.may_load_history() && !route.is_leaving {
                     remedy = format!(
                         "renew its start offsets with `{}`; {remedy}",
                         zmsctl!("migrate resume {}", topic)

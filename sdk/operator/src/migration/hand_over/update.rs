@@ -1,5 +1,7 @@
 //! Commits the offsets that are due, and stores each group's progress.
 
+use std::collections::BTreeMap;
+
 use futures_util::future::join_all;
 use zms_core::{
     consumer::commit_metadata::StartTag,
@@ -62,10 +64,23 @@ impl Inquiry<'_> {
 
     /// Like [`update`](Self::update) without the share groups, and applies `edit` to each group first.
     pub(super) async fn update_with(&self, edit: impl Fn(&mut PlainGroup)) -> Result<(), MigrationError> {
+        self.update_tracked(|tracked| edit(&mut tracked.group)).await
+    }
+
+    /// Stores whether each of these groups loads the history.
+    pub(in crate::migration) async fn declare(
+        self,
+        answers: &BTreeMap<String, bool>,
+    ) -> Result<(), MigrationError> {
+        let inquiry = self.thorough().only_groups(answers.keys().cloned().collect());
+        inquiry.update_tracked(|tracked| tracked.declare(answers)).await
+    }
+
+    async fn update_tracked(&self, edit: impl Fn(&mut Tracked)) -> Result<(), MigrationError> {
         until_written(|| async {
             let mut updates = Vec::new();
             for mut tracked in Box::pin(self.read_with_obsolete()).await? {
-                edit(&mut tracked.group);
+                edit(&mut tracked);
                 updates.push(self.update_group(tracked));
             }
             join_all(updates).await.into_iter().collect()

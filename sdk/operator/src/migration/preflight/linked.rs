@@ -93,6 +93,7 @@ fn joint_migration(topics: BTreeSet<TopicName>, options: &MigrationOptions) -> R
         mode: options.mode.clone(),
         accepts_legacy: options.accepts_legacy,
         copies_history: options.copies_history,
+        history_loaders: options.history_loaders.clone(),
         // A risk of loss needs a decision for each topic.
         accepted: Vec::from_iter(Some(Risk::ConsumerRestarts).filter(|risk| options.accepts(*risk))),
         awaits_producers: options.awaits_producers(),

@@ -25,10 +25,12 @@ use crate::migration::{
 
 /// Returns the topic's plain groups, including the dismissed ones.
 pub(super) async fn find(context: &Context<'_>) -> Result<Vec<Tracked>, MigrationError> {
-    match inquiry(context).await {
-        Some(inquiry) => inquiry.read().await,
-        None => Ok(Vec::new()),
+    let Some(inquiry) = inquiry(context).await else { return Ok(Vec::new()) };
+    let mut groups = inquiry.read().await?;
+    for tracked in groups.iter_mut().filter(|_| context.options.copies_history) {
+        tracked.declare(&context.options.history_loaders);
     }
+    Ok(groups)
 }
 
 /// Returns `None` if the source's groups cannot be listed at all.
@@ -132,7 +134,7 @@ async fn check_group(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
         stands_for: Some(usual.cause.clone()).filter(|cause| *cause != Cause::Other),
     });
     let mut checks = vec![obstacle.unwrap_or(usual)];
-    checks.extend(without_commits(context, tracked));
+    checks.extend(without_commits(context, tracked, activity.is_some()));
     if on == source && context.options.checks == PreflightScope::All {
         checks.extend(other_topics_of(context, tracked).await);
     }
@@ -147,17 +149,29 @@ fn stalls(context: &Context<'_>, tracked: &Tracked) -> bool {
 }
 
 /// The brokers do not show whether a group without commits reads from the start or from the end.
-fn without_commits(context: &Context<'_>, tracked: &Tracked) -> Vec<Check> {
+fn without_commits(context: &Context<'_>, tracked: &Tracked, is_running: bool) -> Vec<Check> {
     let name = &tracked.group.name;
     if !tracked.group.never_commits || tracked.unread_on(context.source).is_none_or(|count| count == 0) {
         return Vec::new();
     }
-    let skips = context.options.copies_history.then(|| {
+    let is_undecided = context.options.copies_history && tracked.group.loads_history.is_none();
+    let skips = is_undecided.then(|| {
         let detail = format!(
-            "plain group {name} has never committed, so it gets no start offsets behind the copied history; \
-             with auto.offset.reset=latest it skips the records between the cutover and its restart"
+            "plain group {name} has never committed, so it is unknown whether it needs start offsets behind \
+             the copied history; without them, auto.offset.reset=latest skips the records between the \
+             cutover and its restart"
         );
-        Check::warn(CHECK, detail, "if it commits at all, let it read a record of each partition first")
+        let remedy = format!(
+            "add --loads-history {name}=yes if it reads the whole topic at each start, or else \
+             --loads-history {name}=no"
+        );
+        // A Streams application restores its internal topics without the group.
+        let is_reading = is_running && !is_internal_to(name, context.topic.as_str());
+        if is_reading && tracked.group.runs_on == *context.source {
+            Check::block(CHECK, detail, remedy)
+        } else {
+            Check::warn(CHECK, detail, remedy)
+        }
     });
     let stall = stalls(context, tracked).then(|| {
         let detail =
