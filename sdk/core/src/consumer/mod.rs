@@ -4,6 +4,7 @@ pub mod assignor;
 pub mod backpressure;
 pub mod commit_metadata;
 pub mod gradient;
+pub mod log_table;
 pub mod member_health;
 pub mod prefetch;
 pub mod rate;
