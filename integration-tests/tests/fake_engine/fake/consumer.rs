@@ -10,8 +10,8 @@ use std::{
 use zms_core::consumer::backpressure::PollSize;
 use zms_sdk::producer::FailureKind;
 use zms_sdk_client::engine::{
-    AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, EngineError,
-    FetchObstacle, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
+    AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, CopyName,
+    EngineError, FetchObstacle, LogIds, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
 };
 
 use super::{
@@ -92,6 +92,10 @@ impl ConsumerControl for FakeClient {
         limit: Duration,
     ) -> Result<Vec<(i32, Option<i64>)>, EngineError> {
         self.control.offsets_for_times(partitions, timestamp_ms, limit)
+    }
+
+    fn log_ids(&self, _: CopyName, _: &[i32], _: Duration) -> Result<LogIds, EngineError> {
+        Ok(LogIds::Derived)
     }
 
     fn truncation(&self, _: i32, _: i64, _: Duration) -> Result<Option<i64>, EngineError> {
@@ -229,6 +233,10 @@ impl ConsumerClient for FakeClient {
 
     fn fetch_obstacle(&self, _: i32) -> Option<FetchObstacle> {
         None
+    }
+
+    fn take_replaced_logs(&mut self) -> Vec<i32> {
+        Vec::new()
     }
 
     fn known_topic_id(&self) -> Option<TopicId> {

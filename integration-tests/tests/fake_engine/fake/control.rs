@@ -4,7 +4,8 @@ use std::{sync::Arc, time::Duration};
 
 use zms_sdk::producer::FailureKind;
 use zms_sdk_client::engine::{
-    CommittedOffset, ConsumerControl, EngineError, LogRange, OwnershipDeadline, Start, TopicMetadata,
+    CommittedOffset, ConsumerControl, CopyName, EngineError, LogIds, LogRange, OwnershipDeadline, Start,
+    TopicMetadata,
 };
 
 use super::{cluster::FakeCluster, failure, state::State};
@@ -106,6 +107,10 @@ impl ConsumerControl for FakeControl {
             };
             Ok(partitions.iter().map(first).collect())
         })
+    }
+
+    fn log_ids(&self, _: CopyName, _: &[i32], _: Duration) -> Result<LogIds, EngineError> {
+        Ok(LogIds::Derived)
     }
 
     fn truncation(&self, _: i32, _: i64, _: Duration) -> Result<Option<i64>, EngineError> {

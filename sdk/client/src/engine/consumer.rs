@@ -12,6 +12,7 @@ use zms_core::consumer::{
 };
 
 use super::{
+    CopyName, LogIds,
     failure::EngineError,
     ownership::{AssignmentFaults, OwnershipDeadline},
     prefetch_budget::PrefetchBudget,
@@ -149,6 +150,12 @@ pub trait ConsumerControl {
     /// [`EngineError`] if the topic does not exist or no broker responds in time.
     fn topic_metadata(&self, timeout: Duration) -> Result<Option<TopicMetadata>, EngineError>;
 
+    /// Blocking: returns the ids of the topic's logs, and checks those of `partitions` on their brokers.
+    ///
+    /// # Errors
+    /// [`EngineError`] if the ids cannot be read in time.
+    fn log_ids(&self, copy: CopyName, partitions: &[i32], timeout: Duration) -> Result<LogIds, EngineError>;
+
     /// Blocking: returns where the log was truncated, for an `offset` beyond its end. With `None`, the
     /// partition restarts at the log start.
     ///
@@ -244,6 +251,10 @@ pub trait ConsumerClient: ConsumerControl + Send {
 
     /// The topic's id as of the last [`poll`](Self::poll), if known. Does not block.
     fn known_topic_id(&self) -> Option<TopicId>;
+
+    /// Returns, once, the partitions whose log has been replaced although the topic's id does not show it.
+    /// They deliver no record of the new log before a seek.
+    fn take_replaced_logs(&mut self) -> Vec<i32>;
 
     /// The offset below which [`poll`](Self::poll) has no more records to return, if known. It advances over
     /// transaction markers, aborted records and deleted records. Does not block.

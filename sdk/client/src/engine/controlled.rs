@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use super::{
-    OwnershipDeadline,
+    CopyName, LogIds, OwnershipDeadline,
     consumer::{CommittedOffset, ConsumerControl, LogRange, Start, TopicMetadata},
     failure::EngineError,
 };
@@ -40,6 +40,10 @@ impl<T: Controlled> ConsumerControl for T {
 
     fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
         self.control().log_ranges(partitions, timeout)
+    }
+
+    fn log_ids(&self, copy: CopyName, partitions: &[i32], timeout: Duration) -> Result<LogIds, EngineError> {
+        self.control().log_ids(copy, partitions, timeout)
     }
 
     fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError> {

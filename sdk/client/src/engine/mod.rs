@@ -21,6 +21,7 @@ mod failure;
 
 pub mod inspect;
 pub(crate) mod linger;
+mod log_ids;
 pub mod migration;
 mod open;
 mod ownership;
@@ -34,7 +35,7 @@ pub mod survey;
 pub mod topic_admin;
 pub(crate) mod trial;
 
-pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId};
+pub use zms_core::consumer::{assignor::GroupDescription, commit_metadata::TopicId, log_table::CopyName};
 
 #[cfg(all(test, feature = "testing"))]
 pub(crate) use self::records::OwnRecord;
@@ -48,6 +49,7 @@ pub use self::{
     },
     engines::Engines,
     failure::{EngineError, FailureKind},
+    log_ids::{ListedLog, LogIds, LogState},
     open::{ConsumerSpec, Engine, Membership, OpenError, ProducerSpec},
     ownership::{AssignmentFaults, OwnershipDeadline},
     partitioner::Partitioner,

@@ -39,7 +39,7 @@ pub struct AssignmentChange {
 }
 
 impl AssignmentChange {
-    pub(crate) fn new(kind: AssignmentKind, origin: &Origin, copy: TopicCopy, partitions: Vec<i32>) -> Self {
+    pub(crate) fn new(kind: AssignmentKind, origin: &Origin, copy: &TopicCopy, partitions: Vec<i32>) -> Self {
         let log_ids = partitions.iter().map(|partition| copy.log_id(*partition)).collect();
         Self { kind, cluster: origin.cluster.clone(), topic: origin.topic.clone(), partitions, log_ids }
     }

@@ -2,32 +2,29 @@
 //!
 //! Services keep it in their databases, so a later release must derive the same text from the same facts.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use zms_core::{
-    consumer::commit_metadata::TopicId,
+    consumer::{commit_metadata::TopicId, log_table::CopyName},
     metadata::name::{ClusterName, TopicName},
     routing::route::GroupRoute,
 };
 
-/// The parameters of the 128-bit FNV-1a hash.
-const FNV_BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
-const FNV_PRIME: u128 = (1 << 88) + 0x13b;
+use crate::engine::{ListedLog, LogState};
 
 /// One copy of a topic, on one cluster.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) enum TopicCopy {
     /// Kafka gives each topic a random id when it creates it.
     Identified(TopicId),
-    /// The hash of what the registry knows, for brokers without topic ids.
-    Named(u128),
+    /// What the registry knows, for brokers without topic ids, and the ids that the engine has listed.
+    Named(CopyName, Arc<BTreeMap<i32, String>>),
 }
 
 impl TopicCopy {
     /// `retirements` counts the earlier copies of the topic that were deleted on that cluster.
     pub(crate) fn named(cluster: &ClusterName, topic: &TopicName, retirements: i64) -> Self {
-        let text = format!("{cluster}/{topic}/{retirements}");
-        Self::Named(
-            text.bytes().fold(FNV_BASIS, |hash, byte| (hash ^ u128::from(byte)).wrapping_mul(FNV_PRIME)),
-        )
+        Self::Named(CopyName::new(cluster, topic, retirements), Arc::default())
     }
 
     pub(crate) fn of_route(route: &GroupRoute) -> Self {
@@ -36,10 +33,22 @@ impl TopicCopy {
         Self::named(cluster, &route.topic, retirements)
     }
 
-    pub(crate) fn log_id(self, partition: i32) -> String {
+    /// Takes over the ids that the engine lists. An unchecked one does not replace an earlier one, because
+    /// its partition may still be delivering records of that log.
+    pub(crate) fn adopt(&mut self, logs: &BTreeMap<i32, ListedLog>) {
+        let Self::Named(_, ids) = self else { return };
+        let ids = Arc::make_mut(ids);
+        for (partition, log) in logs {
+            if log.state != LogState::Unchecked || !ids.contains_key(partition) {
+                ids.insert(*partition, log.id.clone());
+            }
+        }
+    }
+
+    pub(crate) fn log_id(&self, partition: i32) -> String {
         match self {
             Self::Identified(id) => format!("{id}-{partition}"),
-            Self::Named(hash) => format!("{hash:032x}-{partition}"),
+            Self::Named(name, ids) => ids.get(&partition).cloned().unwrap_or_else(|| name.log_id(partition)),
         }
     }
 }

@@ -166,6 +166,10 @@ impl ConsumerClient for ManualAssignConsumer {
         self.client.known_start(partition)
     }
 
+    fn take_replaced_logs(&mut self) -> Vec<i32> {
+        self.client.take_replaced_logs()
+    }
+
     fn known_topic_id(&self) -> Option<TopicId> {
         self.client.known_topic_id()
     }

@@ -277,6 +277,9 @@ impl Member {
             // They were fetched at offsets of the deleted topic.
             self.records.clear();
         }
+        for partition in self.client.take_replaced_logs() {
+            self.assigned.leave_replaced_log(partition);
+        }
         self.pacing.end_poll(!self.records.is_empty(), polled.is_err(), load.messages > 0);
         let revision = self.assigned.revision();
         if self.placed_at.replace(revision) != Some(revision) {

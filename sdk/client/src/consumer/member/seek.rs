@@ -44,9 +44,9 @@ fn restart_partition(
         return Err(not_held());
     }
     let offset =
-        identify(assigned, control).and_then(|()| resolve(control, partition, to)).map_err(|error| {
-            SeekError::NoAnswer { group: group.clone(), partition, reason: error.to_string() }
-        })?;
+        identify(assigned, control, partition).and_then(|()| resolve(control, partition, to)).map_err(
+            |error| SeekError::NoAnswer { group: group.clone(), partition, reason: error.to_string() },
+        )?;
     let has_rival =
         |copy: TopicCopy| assigned.shared.calls.any_of_other_log(partition, &copy.log_id(partition));
     if !is_from_callback && assigned.copy().is_some_and(has_rival) {
@@ -90,9 +90,14 @@ pub(super) fn reposition_client(
 }
 
 /// A seek can start a partition whose lookup has not finished, and its messages need their log id.
-fn identify(assigned: &AssignedPartitions, control: &dyn ConsumerControl) -> Result<(), EngineError> {
-    if assigned.copy().is_none() {
-        assigned.identify(control.topic_metadata(REQUEST_TIMEOUT)?.and_then(|topic| topic.id));
+fn identify(
+    assigned: &AssignedPartitions,
+    control: &dyn ConsumerControl,
+    partition: i32,
+) -> Result<(), EngineError> {
+    if assigned.lacks_log_id(partition) {
+        let topic_id = control.topic_metadata(REQUEST_TIMEOUT)?.and_then(|topic| topic.id);
+        assigned.identify(control, topic_id, &[partition], REQUEST_TIMEOUT)?;
     }
     Ok(())
 }

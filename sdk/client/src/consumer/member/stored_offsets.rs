@@ -71,7 +71,7 @@ impl StoredOffsets {
         let revision = assigned.revision();
         let Some(call) = self.call.take().filter(|call| call.revision == revision) else {
             if Instant::now() >= self.retry_at {
-                let asked = AssignmentChange::new(AssignmentKind::Assigned, &assigned.origin, copy, due);
+                let asked = AssignmentChange::new(AssignmentKind::Assigned, &assigned.origin, &copy, due);
                 self.call = Some(Call {
                     task: self.callback.spawn(
                         &self.runtime,

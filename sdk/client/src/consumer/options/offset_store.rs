@@ -6,13 +6,17 @@ use parking_lot::Mutex;
 use zms_core::metadata::name::ClusterName;
 
 use crate::engine::{
-    AssignmentListener, CommittedOffset, ConsumerControl, EngineError, LogRange, OwnershipDeadline, Start,
-    TopicMetadata, prefetch_budget::PrefetchBudget,
+    AssignmentListener, CommittedOffset, ConsumerControl, CopyName, EngineError, ListedLog, LogIds, LogRange,
+    LogState, OwnershipDeadline, Start, TopicMetadata, prefetch_budget::PrefetchBudget,
 };
 
 /// The offsets for one cluster. The store outlives clients, so a replacement client resumes where the last one stopped.
 #[derive(Debug, Default)]
-pub(crate) struct InMemoryOffsetStore(Mutex<BTreeMap<i32, CommittedOffset>>);
+pub(crate) struct InMemoryOffsetStore {
+    offsets: Mutex<BTreeMap<i32, CommittedOffset>>,
+    /// The log that each partition has last started on, if the engine lists its logs.
+    log_ids: Mutex<BTreeMap<i32, String>>,
+}
 
 /// A subscription's offset stores, one per cluster because offsets differ between clusters.
 #[derive(Debug, Default)]
@@ -32,19 +36,33 @@ impl OffsetStores {
 
 impl InMemoryOffsetStore {
     pub(crate) fn commit(&self, offsets: impl IntoIterator<Item = CommittedOffset>) {
-        self.0.lock().extend(offsets.into_iter().map(|offset| (offset.partition, offset)));
+        self.offsets.lock().extend(offsets.into_iter().map(|offset| (offset.partition, offset)));
     }
 
     /// Gives each partition without an offset the one at its index.
     pub(crate) fn fill(&self, offsets: &[i64]) {
-        let mut stored = self.0.lock();
+        let mut stored = self.offsets.lock();
         for (partition, &offset) in (0..).zip(offsets) {
             stored.entry(partition).or_insert(CommittedOffset { partition, offset, metadata: String::new() });
         }
     }
 
+    /// Forgets the offsets of logs that have been replaced. What the engine says of a group's commits does
+    /// not apply to this store.
+    fn follow(&self, logs: &mut BTreeMap<i32, ListedLog>) {
+        for (partition, log) in logs.iter_mut().filter(|(_, log)| log.state != LogState::Unchecked) {
+            let previous = self.log_ids.lock().insert(*partition, log.id.clone());
+            if let LogState::Recreated { outdates_commit } = &mut log.state {
+                *outdates_commit = false;
+                if previous.is_some_and(|previous| previous != log.id) {
+                    self.offsets.lock().remove(partition);
+                }
+            }
+        }
+    }
+
     fn committed(&self, partitions: &[i32]) -> Vec<CommittedOffset> {
-        let stored = self.0.lock();
+        let stored = self.offsets.lock();
         partitions.iter().filter_map(|partition| stored.get(partition).cloned()).collect()
     }
 }
@@ -83,6 +101,14 @@ impl ConsumerControl for StoreControl<'_> {
 
     fn log_ranges(&self, partitions: &[i32], timeout: Duration) -> Result<Vec<(i32, LogRange)>, EngineError> {
         self.control.log_ranges(partitions, timeout)
+    }
+
+    fn log_ids(&self, copy: CopyName, partitions: &[i32], timeout: Duration) -> Result<LogIds, EngineError> {
+        let mut ids = self.control.log_ids(copy, partitions, timeout)?;
+        if let (Some(offset_store), LogIds::Listed(logs)) = (self.offset_store, &mut ids) {
+            offset_store.follow(logs);
+        }
+        Ok(ids)
     }
 
     fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError> {

@@ -1,5 +1,6 @@
 //! The partitions assigned to one client, and the rebalance listener that maintains them.
 
+mod logs;
 mod notify;
 mod releasing;
 
@@ -118,7 +119,7 @@ pub(crate) struct AssignedPartitions {
     /// The copy as the registry knows it.
     pub(crate) named_copy: TopicCopy,
     /// The copy that the client reads, once the brokers have told whether it has an id.
-    copy: OnceLock<TopicCopy>,
+    copy: Mutex<Option<TopicCopy>>,
     /// `None` without an assignment callback.
     pub(crate) notifier: Option<AssignmentNotifier>,
     /// See [`SubscriptionShared::read_limits`].
@@ -163,6 +164,8 @@ pub(crate) struct PartitionState {
     pub(crate) withheld: Option<StartOffset>,
     /// The log has been seen to end here, so a higher stored offset counts records that it has lost.
     pub(crate) max_stored_offset: Option<i64>,
+    /// Its log has been replaced during this assignment, so the group's commit is for the earlier one.
+    is_replaced: bool,
     /// Assigned during the current poll, whose records may therefore predate the assignment.
     pub(crate) fresh: bool,
     /// The client must seek to the tracker's next offset before it fetches again.
@@ -196,6 +199,7 @@ impl PartitionState {
             assignment,
             withheld: None,
             max_stored_offset: None,
+            is_replaced: false,
             fresh: true,
             seek: false,
             log_start: 0,
@@ -233,7 +237,7 @@ impl AssignedPartitions {
         Self {
             read_limits,
             named_copy: TopicCopy::named(&origin.cluster, &origin.topic, 0),
-            copy: OnceLock::new(),
+            copy: Mutex::default(),
             origin,
             shared,
             committer,
@@ -265,16 +269,6 @@ impl AssignedPartitions {
 
     pub(crate) fn policy(&self) -> MutexGuard<'_, StartOffsetPolicy> {
         self.policy.lock()
-    }
-
-    /// Notes the brokers' answer, which must precede the start of any partition.
-    pub(crate) fn identify(&self, topic_id: Option<TopicId>) {
-        self.copy.get_or_init(|| topic_id.map_or(self.named_copy, TopicCopy::Identified));
-    }
-
-    /// Returns `None` until the client has asked the brokers for the topic's id.
-    pub(crate) fn copy(&self) -> Option<TopicCopy> {
-        self.copy.get().copied()
     }
 
     /// Sets the start rule for partitions that are assigned from now on.
@@ -482,7 +476,7 @@ impl AssignedPartitions {
             tracker.set_start_tag(tag);
         }
         let (origin, gauge) = (Arc::clone(&self.origin), Arc::clone(&self.shared.gauge));
-        let log_id = self.copy().unwrap_or(self.named_copy).log_id(partition);
+        let log_id = self.copy().as_ref().unwrap_or(&self.named_copy).log_id(partition);
         let mut epoch = PartitionEpoch::new(origin, partition, &log_id, gauge, tracker);
         epoch.owned_until = self.owned_until.lock().get(&partition).cloned().flatten();
         Arc::new(epoch)

@@ -103,7 +103,7 @@ impl AssignmentNotifier {
 
     /// Starts, checks or retries `Assigned` for the `due` partitions, without blocking. Returns those for which it has
     /// succeeded.
-    pub(super) fn poll_assigned(&self, copy: TopicCopy, due: Vec<i32>) -> Vec<i32> {
+    pub(super) fn poll_assigned(&self, copy: &TopicCopy, due: Vec<i32>) -> Vec<i32> {
         let mut calls = self.calls.lock();
         if let Some((task, partitions)) = calls.running.take() {
             if let Some(result) = task.wait(Duration::ZERO) {
@@ -129,7 +129,7 @@ impl AssignmentNotifier {
     /// waits until `keep_waiting` says otherwise. Returns `false` if `Revoked` has failed.
     pub(super) fn release(
         &self,
-        copy: TopicCopy,
+        copy: &TopicCopy,
         partitions: &[i32],
         kind: AssignmentKind,
         keep_waiting: &dyn Fn() -> bool,
@@ -162,7 +162,7 @@ impl AssignmentNotifier {
     fn call(
         &self,
         kind: AssignmentKind,
-        copy: TopicCopy,
+        copy: &TopicCopy,
         partitions: &[i32],
         keep_waiting: &dyn Fn() -> bool,
     ) -> bool {
@@ -183,7 +183,7 @@ impl AssignmentNotifier {
         result.inspect_err(|reason| self.report_failure(kind, partitions, reason)).is_ok()
     }
 
-    fn spawn(&self, kind: AssignmentKind, copy: TopicCopy, partitions: Vec<i32>) -> CallbackTask {
+    fn spawn(&self, kind: AssignmentKind, copy: &TopicCopy, partitions: Vec<i32>) -> CallbackTask {
         self.callback.spawn(
             &self.runtime,
             &self.origin,

@@ -17,7 +17,7 @@ use super::{
     assigned::AssignedPartitions, history::FirstAssignment, log_ranges::log_ranges,
     offset_reset::detect_recreated_topic,
 };
-use crate::engine::{CommittedOffset, ConsumerControl, EngineError};
+use crate::engine::{CommittedOffset, ConsumerControl, EngineError, LogState};
 
 /// The inputs that come from the route and the subscription's options.
 #[derive(Debug, Clone, Default)]
@@ -77,7 +77,7 @@ fn look_up(
         // The next client starts the partitions.
         return Ok(BTreeMap::new());
     }
-    assigned.identify(topic_id);
+    let identified = assigned.identify(control, topic_id, partitions, remaining())?;
     if let Some(id) = topic_id {
         assigned.committer.common_metadata().topic_id = Some(id);
         assigned.committer.common_metadata().cluster = cluster;
@@ -104,7 +104,8 @@ fn look_up(
         commits.iter().map(|commit| (commit.partition, commit)).collect();
     let (logs, failure) = log_ranges(control, partitions, remaining());
     assigned.store_error(failure);
-    let queries = logs.into_iter().map(|(partition, log)| StartQuery {
+    let logs = logs.into_iter().filter(|(partition, _)| identified.contains_key(partition));
+    let queries = logs.map(|(partition, log)| StartQuery {
         partition,
         log: log.low..log.high,
         topic_id,
@@ -117,6 +118,10 @@ fn look_up(
         consume_from: policy.consume_from,
         history,
         timestamp_offset: None,
+    });
+    let queries = queries.map(|query| {
+        let is_replaced = assigned.is_replaced(query.partition);
+        without_outdated_commit(identified[&query.partition], is_replaced, query)
     });
     let (timed, mut complete): (Vec<_>, Vec<_>) = queries.partition(|query| query.timestamp().is_some());
     // Timestamps are looked up after the log ends, so that a record appended in between is not skipped.
@@ -139,6 +144,19 @@ fn look_up(
         starts.insert(query.partition, start);
     }
     Ok(starts)
+}
+
+/// Drops a commit that may have been made on an earlier log, for brokers whose commits do not name theirs.
+fn without_outdated_commit(log: LogState, is_replaced: bool, query: StartQuery<'_>) -> StartQuery<'_> {
+    let is_outdated = log == LogState::Recreated { outdates_commit: true }
+        && query.committed.is_some_and(|commit| !commit.is_explicit);
+    match query.history {
+        GroupHistory::Migrating(_) if is_outdated && !is_replaced => StartQuery { committed: None, ..query },
+        _ if is_outdated || is_replaced => {
+            StartQuery { committed: None, history: GroupHistory::TopicRecreated, ..query }
+        }
+        _ => query,
+    }
 }
 
 /// Derives the history from the group's commits, and passes the group's start on to this client's commits.

@@ -11,8 +11,8 @@ use parking_lot::{Mutex, MutexGuard};
 use zms_core::consumer::backpressure::PollSize;
 
 use crate::engine::{
-    AssignmentFaults, CommittedOffset, ConsumerClient, ConsumerControl, EngineError, FailureKind,
-    FetchObstacle, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
+    AssignmentFaults, CommittedOffset, ConsumerClient, ConsumerControl, CopyName, EngineError, FailureKind,
+    FetchObstacle, LogIds, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
 };
 
 /// A broker whose partitions have 100 records each.
@@ -87,6 +87,10 @@ impl ConsumerControl for Client {
         Ok(None)
     }
 
+    fn log_ids(&self, _: CopyName, _: &[i32], _: Duration) -> Result<LogIds, EngineError> {
+        Ok(LogIds::Derived)
+    }
+
     fn truncation(&self, _: i32, _: i64, _: Duration) -> Result<Option<i64>, EngineError> {
         Ok(None)
     }
@@ -152,6 +156,10 @@ impl ConsumerClient for Client {
 
     fn known_start(&self, _: i32) -> Option<i64> {
         None
+    }
+
+    fn take_replaced_logs(&mut self) -> Vec<i32> {
+        Vec::new()
     }
 
     fn known_topic_id(&self) -> Option<TopicId> {

@@ -7,8 +7,8 @@ use rdkafka::TopicPartitionList;
 use super::{context::ConsumerContext, seek::seek_and_cancel_lookup};
 use crate::{
     engine::{
-        CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, OwnershipDeadline, Start,
-        TopicMetadata,
+        CommittedOffset, ConsumerControl, CopyName, EngineError, FailureKind, LogIds, LogRange,
+        OwnershipDeadline, Start, TopicMetadata,
     },
     kafka::{
         error::{failure, from_code},
@@ -138,6 +138,10 @@ impl ConsumerControl for Control<'_> {
 
     fn ownership_deadline(&self, _partition: i32) -> Option<Arc<OwnershipDeadline>> {
         self.context.session.as_ref().map(|session| Arc::clone(&session.deadline))
+    }
+
+    fn log_ids(&self, _: CopyName, _: &[i32], _: Duration) -> Result<LogIds, EngineError> {
+        Ok(LogIds::Derived)
     }
 
     fn truncation(&self, _: i32, _: i64, _: Duration) -> Result<Option<i64>, EngineError> {

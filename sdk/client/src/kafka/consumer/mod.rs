@@ -361,6 +361,10 @@ impl ConsumerClient for KafkaConsumer {
         (low >= 0).then_some(low)
     }
 
+    fn take_replaced_logs(&mut self) -> Vec<i32> {
+        Vec::new()
+    }
+
     fn known_topic_id(&self) -> Option<TopicId> {
         self.topic_id.id()
     }

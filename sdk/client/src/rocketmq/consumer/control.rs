@@ -12,8 +12,8 @@ use super::{
 };
 use crate::{
     engine::{
-        CommittedOffset, ConsumerControl, EngineError, FailureKind, LogRange, OwnershipDeadline, Start,
-        TopicMetadata,
+        CommittedOffset, ConsumerControl, CopyName, EngineError, FailureKind, LogIds, LogRange,
+        OwnershipDeadline, Start, TopicMetadata,
     },
     rocketmq::{
         broker::{Broker, Pull},
@@ -173,6 +173,10 @@ impl ConsumerControl for RocketMqConsumer {
         self.query_each(partitions, timeout, async |it, broker| {
             broker.offset_for_time(Pull { group, topic: &it.topic, queue: it.queue.id }, timestamp_ms).await
         })
+    }
+
+    fn log_ids(&self, _: CopyName, _: &[i32], _: Duration) -> Result<LogIds, EngineError> {
+        Ok(LogIds::Derived)
     }
 
     fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError> {

@@ -285,6 +285,10 @@ impl ConsumerClient for RocketMqConsumer {
         None
     }
 
+    fn take_replaced_logs(&mut self) -> Vec<i32> {
+        Vec::new()
+    }
+
     fn known_topic_id(&self) -> Option<TopicId> {
         None
     }

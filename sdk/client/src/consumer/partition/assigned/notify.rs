@@ -22,7 +22,7 @@ impl AssignedPartitions {
         let Some(copy) = self.copy() else { return };
         let due = self.partitions_where(|state| state.notification == Notification::Due);
         let next = if self.has_stored_offsets { Notification::AwaitsOffset } else { Notification::Done };
-        self.set_notifications(&notifier.poll_assigned(copy, due), next);
+        self.set_notifications(&notifier.poll_assigned(&copy, due), next);
     }
 
     /// Calls `Revoked` or `Lost`, and waits for it until `deadline`. Returns `false` if the partitions' offsets must not be
@@ -40,7 +40,7 @@ impl AssignedPartitions {
             self.poll_loop().inspect(|poll_loop| poll_loop.refresh());
             Instant::now() < deadline().min(limit)
         };
-        notifier.release(copy, partitions, kind, &keep_waiting)
+        notifier.release(&copy, partitions, kind, &keep_waiting)
     }
 
     /// Like [`notify_released`](Self::notify_released), for all partitions.

@@ -1,0 +1,38 @@
+//! The ids of a topic's logs, from an engine that keeps them itself.
+
+use std::collections::BTreeMap;
+
+/// The result of [`ConsumerControl::log_ids`](super::ConsumerControl::log_ids).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LogIds {
+    /// The ids follow from the topic's id or name, and the partitions' numbers.
+    Derived,
+    /// The engine has found no ids, but could not look everywhere. The derived ids may be those of other
+    /// logs.
+    Unknown,
+    /// The log of every partition.
+    Listed(BTreeMap<i32, ListedLog>),
+}
+
+/// The log of one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListedLog {
+    /// The log id.
+    pub id: String,
+    /// What the partition's broker has shown of it.
+    pub state: LogState,
+}
+
+/// What a broker has shown of a listed log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogState {
+    /// The broker was not asked or has not responded, so it may have another log by now.
+    Unchecked,
+    /// Nothing shows that the broker has another log.
+    Current,
+    /// The log has replaced one of the same copy of the topic.
+    Recreated {
+        /// Whether the group's commit may have been made on the earlier log.
+        outdates_commit: bool,
+    },
+}
