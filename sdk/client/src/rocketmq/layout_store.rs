@@ -179,7 +179,11 @@ impl LayoutStore {
         Ok(*self.is_named.lock().insert(is_listed || was_listed))
     }
 
-    async fn read_node(&self, path: &str, reliance: Reliance) -> Result<Option<Node>, RegistryError> {
+    pub(super) async fn read_node(
+        &self,
+        path: &str,
+        reliance: Reliance,
+    ) -> Result<Option<Node>, RegistryError> {
         if self.registry.is_none() {
             return Ok(None);
         }
@@ -192,7 +196,7 @@ impl LayoutStore {
     }
 
     /// Returns the node's new version.
-    async fn write_node(
+    pub(super) async fn write_node(
         &self,
         path: &str,
         data: Bytes,
@@ -229,7 +233,7 @@ async fn briefly<T>(request: impl Future<Output = Result<T, RegistryError>>) -> 
 }
 
 /// The kind is not `Unreachable`, which would blame the brokers.
-fn unavailable(path: &str, error: &RegistryError) -> EngineError {
+pub(super) fn unavailable(path: &str, error: &RegistryError) -> EngineError {
     failure(FailureKind::Other, format!("cannot use {path}: {error}"))
 }
 

@@ -20,6 +20,7 @@ mod io_thread;
 mod layout;
 mod layout_store;
 mod log_search;
+mod log_store;
 mod lookup;
 mod name_server;
 mod names;

@@ -18,6 +18,8 @@ pub const CONTROLLERS: &str = "/zms/controller";
 pub const SETTINGS: &str = "/zms/settings";
 /// The parent of the clusters whose brokers do not number partitions. Each has a child for each topic.
 pub const LAYOUTS: &str = "/zms/layout";
+/// The parent of the clusters whose brokers do not identify logs. Each has a child for each topic.
+pub const LOGS: &str = "/zms/logs";
 /// The parent of the registrations of clients whose topic or group has no entry.
 pub const UNLISTED: &str = "/zms/unlisted";
 

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use futures_util::future::try_join;
-use zms_core::metadata::path::{GROUPS, LAYOUTS, ROOT, TOPICS, UNLISTED};
+use zms_core::metadata::path::{GROUPS, LAYOUTS, LOGS, ROOT, TOPICS, UNLISTED};
 use zookeeper_client::{Acl, Acls, AuthId, Client, Error, Permission};
 
 use super::{
@@ -63,7 +63,9 @@ impl Grants {
             Self::Fixed(entries) => entries.to_vec(),
             Self::TwoIdentities(identities) => identities.acl(path, Permission::NONE),
             // A service may create these first, and must not lock out operators who have another identity.
-            Self::OneIdentity { is_root_open: true } if path == UNLISTED || path.starts_with(LAYOUTS) => {
+            Self::OneIdentity { is_root_open: true }
+                if path == UNLISTED || path.starts_with(LAYOUTS) || path.starts_with(LOGS) =>
+            {
                 Acls::anyone_all().to_vec()
             }
             // ZMS's Java client stops at a route change if it cannot delete its registration.

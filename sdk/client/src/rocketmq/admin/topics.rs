@@ -6,6 +6,11 @@ use std::{
 };
 
 use futures_util::future::try_join_all;
+use zms_core::{
+    consumer::log_table::{CopyName, Landmark, LogTable},
+    metadata::{name::TopicName, path},
+    migration::Record,
+};
 
 use super::{RocketMqAdmin, limits::Limits};
 use crate::{
@@ -14,6 +19,8 @@ use crate::{
         broker::{Broker, Pull, QueueCounts, TopicConfig},
         error::failure,
         layout::{Layout, MAX_QUEUES, Queue},
+        layout_store::{Reliance, unavailable},
+        log_store::{now_ms, queue_name, queue_names},
         names::{self, READER_GROUP},
         route::Route,
     },
@@ -107,11 +114,44 @@ impl RocketMqAdmin {
         let mut changed = Vec::new();
         for topic in self.cluster.layouts.topics().await? {
             if self.cluster.layouts.read(&topic, Duration::ZERO).await?.layout.counts().contains_key(broker) {
+                self.keep_log_ids(&topic, broker).await?;
                 self.cluster.change_layout(&topic, |layout| layout.resize(broker, 0)).await?;
                 changed.push(names::decode(&topic));
             }
         }
         Ok(changed)
+    }
+
+    /// Stores the ids of a topic's logs before the removal of a broker renumbers its partitions. Consumers of
+    /// version 0.1.5 have derived those ids from the numbers, and have stored no table.
+    async fn keep_log_ids(&self, topic: &str, removed: &str) -> Result<(), EngineError> {
+        let Ok(name) = TopicName::new(names::decode(topic)) else { return Ok(()) };
+        let Some(route) = self.cluster.route(topic).await? else { return Ok(()) };
+        let copy = CopyName::new(&self.cluster.name, &name, self.retirements(&name).await?);
+        let mut table = LogTable::default();
+        let sync = async |table: &mut LogTable| {
+            let synced = self.cluster.sync_logs(topic, table).await;
+            synced.registry.and(synced.name_servers)
+        };
+        sync(&mut table).await?;
+        table.name(now_ms(), copy, &queue_names(&route));
+        for queue in route.queues.iter().filter(|queue| queue.broker == removed) {
+            if let Some(log) = table.log_mut(&queue_name(queue, false)) {
+                // A new broker of this name must not inherit the id.
+                log.landmark.get_or_insert(Landmark { offset: 0, stored_ms: now_ms() });
+            }
+        }
+        sync(&mut table).await
+    }
+
+    /// Returns how many copies of a topic were deleted on this cluster.
+    async fn retirements(&self, topic: &TopicName) -> Result<i64, EngineError> {
+        let path = path::migration(topic);
+        let node = self.cluster.layouts.read_node(&path, Reliance::Patient).await;
+        let Some(node) = node.map_err(|error| unavailable(&path, &error))? else { return Ok(0) };
+        let record = Record::parse(&path, &node.data)
+            .map_err(|error| failure(FailureKind::Other, error.to_string()))?;
+        Ok(record.map_or(0, |record| record.retirements(&self.cluster.name)))
     }
 
     /// Waits until the name servers show a change of the topic, so that clients find it.

@@ -13,7 +13,7 @@ mod memory;
 mod partition;
 mod progress;
 mod read_ahead;
-mod retry_queue;
+pub(super) mod retry_queue;
 mod shared;
 
 use std::{

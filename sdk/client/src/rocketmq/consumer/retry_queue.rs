@@ -7,7 +7,7 @@ pub(super) const FIRST_RETRY_PARTITION: i32 = 1_000_000;
 const PER_BROKER: i32 = 10_000;
 
 /// Returns `None` for a broker without the topic. Consumers return a message to the broker that it came from.
-pub(super) fn partition(route: &Route, queue: &Queue) -> Option<i32> {
+pub(in crate::rocketmq) fn partition(route: &Route, queue: &Queue) -> Option<i32> {
     let (first, _) = route.partitions().find(|(_, it)| it.broker == queue.broker)?;
     (queue.id < PER_BROKER).then(|| FIRST_RETRY_PARTITION + first * PER_BROKER + queue.id)
 }
