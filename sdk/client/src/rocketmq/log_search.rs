@@ -2,11 +2,14 @@
 
 use std::{net::SocketAddr, ops::Range};
 
+use zms_core::consumer::log_table::Landmark;
+
 use super::{
     broker::{Broker, Pull},
+    names::READER_GROUP,
     protocol::{code::response, record::StoredRecord},
 };
-use crate::engine::EngineError;
+use crate::engine::{EngineError, FailureKind};
 
 impl Broker {
     /// Returns the first offset that was stored at or after a time.
@@ -54,6 +57,44 @@ impl Broker {
             step = step.saturating_mul(2);
         }
         Ok(log.low)
+    }
+
+    /// Returns the first record from `offset` on, or `None` if the broker gives none, as for a sealed topic.
+    pub(super) async fn landmark(
+        &self,
+        pull: Pull<'_>,
+        offset: i64,
+    ) -> Result<Option<Landmark>, EngineError> {
+        let mut response = self.pull_one(pull, offset).await?;
+        if response.code == response::NO_GROUP {
+            response = self.pull_one(Pull { group: READER_GROUP, ..pull }, offset).await?;
+        } else if response.remark().contains("OFFSET_RESET") {
+            response = self.pull_one(pull, offset).await?;
+        }
+        let record = StoredRecord::parse(&response.body).ok().filter(|_| response.code == response::SUCCESS);
+        Ok(record.map(|(record, _)| Landmark { offset: record.offset, stored_ms: record.stored_ms }))
+    }
+
+    /// Returns whether the queue has another log than the one with `landmark`. That cannot be seen once
+    /// retention has deleted the offset. A slave that lacks the offset may only be behind.
+    pub(super) async fn has_replaced(
+        &self,
+        pull: Pull<'_>,
+        landmark: Landmark,
+        is_master: bool,
+    ) -> Result<bool, EngineError> {
+        if let Some(found) = self.landmark(pull, landmark.offset).await? {
+            // Compaction may have removed the record.
+            return Ok(found.offset == landmark.offset && found.stored_ms > landmark.stored_ms);
+        }
+        if !is_master || self.consumed_range(pull).await?.high > landmark.offset {
+            return Ok(false);
+        }
+        // A master that has just started or been promoted may still be building its queues.
+        match self.await_dispatch().await {
+            Err(error) if !matches!(error.kind, FailureKind::Denied | FailureKind::Unsuited) => Err(error),
+            _ => Ok(self.consumed_range(pull).await?.high <= landmark.offset),
+        }
     }
 
     /// Returns the first of `offsets` from which all records match, or the end of `offsets`.

@@ -60,7 +60,7 @@ impl Commit {
         let commit = async |(partition, offset, lease): PartitionCommit| {
             let mut last = shared.commit_order.turn(partition).await;
             if *last > self.number {
-                return Ok(());
+                return Ok(None);
             }
             *last = self.number;
             if lease.as_ref().is_some_and(|lease| !lease.is_valid()) {
@@ -69,9 +69,11 @@ impl Commit {
             let (queue, broker) = shared.locate(partition, lease.as_deref()).await?;
             broker.group(&shared.group).commit(&queue.topic, queue.queue.id, offset).await?;
             shared.progress.record_commit(partition, &broker, offset);
-            Ok(())
+            Ok(Some(partition))
         };
-        join_all(self.offsets.into_iter().map(commit)).await.into_iter().collect()
+        let results = join_all(self.offsets.into_iter().map(commit)).await;
+        shared.note_commits(&results.iter().flatten().flatten().copied().collect::<Vec<_>>()).await;
+        results.into_iter().try_for_each(|result| result.map(drop))
     }
 }
 

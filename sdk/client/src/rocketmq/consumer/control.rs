@@ -175,8 +175,10 @@ impl ConsumerControl for RocketMqConsumer {
         })
     }
 
-    fn log_ids(&self, _: CopyName, _: &[i32], _: Duration) -> Result<LogIds, EngineError> {
-        Ok(LogIds::Derived)
+    fn log_ids(&self, copy: CopyName, partitions: &[i32], timeout: Duration) -> Result<LogIds, EngineError> {
+        let partitions = partitions.iter().map(|partition| (*partition, self.lease(*partition))).collect();
+        // A broker that does not respond must leave time for the others' partitions to start.
+        self.io.wait(timeout, self.shared.identify_logs(copy, partitions, timeout / 3))
     }
 
     fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError> {

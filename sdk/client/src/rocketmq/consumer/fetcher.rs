@@ -47,6 +47,12 @@ const MAX_SEALED: Duration = Duration::from_secs(15);
 /// How often a queue that waits for memory asks for its log's range, which keeps its lag current.
 const LOG_INTERVAL: Duration = Duration::from_secs(3);
 
+/// A queue that has delivered nothing for this long may have been recreated, and have outgrown the offset,
+/// without a failed pull. Its next records wait for a check of the log.
+const MAX_UNCONFIRMED: Duration = Duration::from_secs(1);
+/// How often the log of an idle queue is checked. A new log may end exactly at the old offset.
+const IDLE_CONFIRMATION: Duration = Duration::from_secs(30);
+
 /// The records of one response, still encoded.
 pub(super) struct Chunk {
     pub(super) records: Bytes,
@@ -86,6 +92,8 @@ impl Fetcher {
             log: Arc::clone(&log),
             checked: Weak::new(),
             sealed_since: None,
+            confirmed_at: None,
+            is_replaced: false,
         };
         Self { chunks, log, task: io.spawn(task.run()).abort_handle() }
     }
@@ -122,17 +130,21 @@ struct Task {
     /// The connection whose log is known to continue the one that was read before.
     checked: Weak<Connection>,
     sealed_since: Option<Instant>,
+    /// When the queue was last known to have the log that the partition has started on.
+    confirmed_at: Option<Instant>,
+    is_replaced: bool,
 }
 
 impl Task {
     async fn run(mut self) {
         let mut failures = 0_u32;
-        while self.lease.as_ref().is_none_or(|lease| lease.is_valid()) {
+        while !self.is_replaced && self.lease.as_ref().is_none_or(|lease| lease.is_valid()) {
             let Err(error) = self.fetch().await else {
                 failures = 0;
                 continue;
             };
             failures = failures.saturating_add(1);
+            self.confirmed_at = None;
             self.shared.report(error);
             sleep(RETRY_BACKOFF.delay(failures, fastrand::u64(..))).await;
             if self.lease.is_none() {
@@ -170,6 +182,11 @@ impl Task {
             return self.await_unsealing(&broker, pull, offset).await;
         }
         self.sealed_since = None;
+        if !self.confirm_log(&broker, pull, &response).await? {
+            self.is_replaced = true;
+            self.shared.progress.forget(self.partition);
+            return Ok(());
+        }
         if is_first
             && matches!(response.code, response::SUCCESS | response::NO_NEW_MESSAGE | response::PULL_AGAIN)
         {
@@ -201,6 +218,37 @@ impl Task {
             }
             _ => Err(broker.error(&response)),
         }
+    }
+
+    /// Returns `false` if the response comes from another log than the earlier ones.
+    async fn confirm_log(
+        &mut self,
+        broker: &Broker,
+        pull: Pull<'_>,
+        response: &Frame,
+    ) -> Result<bool, EngineError> {
+        let interval = match response.code {
+            response::SUCCESS => MAX_UNCONFIRMED,
+            response::NO_NEW_MESSAGE | response::PULL_AGAIN => IDLE_CONFIRMATION,
+            response::OFFSET_MOVED if !is_reset(response) => Duration::ZERO,
+            _ => return Ok(true),
+        };
+        // The first record of an empty log becomes its landmark.
+        let was_empty = self.log.lock().is_none_or(|log| log.low == log.high);
+        let is_first_record = was_empty && response.code == response::SUCCESS;
+        if is_first_record || self.confirmed_at.is_none_or(|at| at.elapsed() >= interval) {
+            let log = match (response.field("minOffset"), response.field("maxOffset")) {
+                (Ok(low), Ok(high)) => LogRange { low, high },
+                _ => broker.log_range(pull.topic, pull.queue).await?,
+            };
+            if !self.shared.confirm_log(self.partition, broker, pull, log).await? {
+                return Ok(false);
+            }
+        } else if response.code != response::SUCCESS {
+            return Ok(true);
+        }
+        self.confirmed_at = Some(Instant::now());
+        Ok(true)
     }
 
     /// Returns how many records to pull, and the memory for them if it had to be reserved.

@@ -8,6 +8,7 @@ mod control;
 mod fetcher;
 pub(super) mod group_start;
 mod lease;
+mod logs;
 mod membership;
 mod memory;
 mod partition;
@@ -154,6 +155,7 @@ impl RocketMqConsumer {
         self.partitions.borrow_mut().extend(new.into_iter().map(|(number, lease)| {
             (number, Partition::new(number, lease, self.memory.add_queue(), self.shared.max_body))
         }));
+        self.shared.forget_logs(&numbers);
         let starts = self.listener.assigned(self, &numbers);
         for (number, partition) in
             self.partitions.borrow_mut().iter_mut().filter(|(it, _)| numbers.contains(it))
@@ -286,7 +288,7 @@ impl ConsumerClient for RocketMqConsumer {
     }
 
     fn take_replaced_logs(&mut self) -> Vec<i32> {
-        Vec::new()
+        self.shared.take_replaced_logs()
     }
 
     fn known_topic_id(&self) -> Option<TopicId> {

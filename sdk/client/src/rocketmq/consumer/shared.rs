@@ -20,6 +20,7 @@ use super::{
     commit::CommitOrder,
     group_start::GroupStartStore,
     lease::{Lease, Stage},
+    logs::Logs,
     progress::Progress,
     retry_queue,
 };
@@ -54,6 +55,7 @@ pub(super) struct Shared {
     pub(super) leases: Mutex<BTreeMap<i32, Arc<Lease>>>,
     pub(super) commit_order: CommitOrder,
     pub(super) progress: Progress,
+    pub(super) logs: Logs,
     pub(super) group_start: GroupStartStore,
     /// Set while the member's share is empty, or it has waited long for its locks.
     expects_no_lease: AtomicBool,
@@ -88,6 +90,7 @@ impl Shared {
             leases: Mutex::default(),
             commit_order: CommitOrder::default(),
             progress: Progress::default(),
+            logs: Logs::default(),
             group_start: GroupStartStore::default(),
             expects_no_lease: AtomicBool::new(false),
             rebalance: Notify::new(),
