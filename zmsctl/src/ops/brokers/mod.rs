@@ -40,6 +40,8 @@ pub(crate) struct Brokers {
     /// Two entries with the same id name the same brokers.
     pub(crate) id: String,
     client: Arc<dyn MigrationClient>,
+    /// The client refers to the registry only weakly, and a plan's copy of it may have no other owner.
+    _admin: Admin,
     timeout: Duration,
     breaker: CircuitBreaker,
 }
@@ -109,6 +111,7 @@ impl Brokers {
             cluster: cluster.clone(),
             id: String::new(),
             client,
+            _admin: admin.clone(),
             timeout,
             breaker: CircuitBreaker::default(),
         };
