@@ -16,6 +16,7 @@ mod faults;
 mod group_links;
 mod guarantees;
 mod java;
+mod log_ids;
 mod maintenance;
 mod migration;
 mod name_servers;
