@@ -50,6 +50,7 @@ mod deletion_lock;
 pub mod failover;
 mod group_record;
 pub mod hand_over;
+mod history;
 mod late_java;
 mod member;
 #[cfg(test)]
@@ -65,8 +66,9 @@ mod view;
 mod write;
 mod write_fence;
 
-pub use self::cutover_offsets::{CutoverOffsets, History, PastCutoverOffsets};
+pub use self::cutover_offsets::CutoverOffsets;
 pub use self::group_record::{GroupKind, GroupRecord, GroupState};
+pub use self::history::{History, PastCutoverOffsets};
 pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
 pub use acked_ranges::AckedRanges;

@@ -3,11 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    cutover_offsets::{CutoverOffsets, History},
-    group_record::GroupRecord,
-    phase::Phase,
-    record::Record,
-    write::Versioned,
+    cutover_offsets::CutoverOffsets, group_record::GroupRecord, history::History, phase::Phase,
+    record::Record, write::Versioned,
 };
 use crate::{
     consumer::start_offset::StartRule,
