@@ -15,8 +15,7 @@ use crate::{fake::Event, fixture::Fixture};
 fn set_record(fixture: &Fixture, fields: &str) {
     let record = Record::parse("record", format!(r#"{{"schema":1,{fields}}}"#).as_bytes()).unwrap().unwrap();
     let record = Versioned::new(record, 1);
-    let migration =
-        ActiveMigration { record, marks: None, history: None, part: None, node: None, specs: Vec::new() };
+    let migration = ActiveMigration::new(record);
     fixture.change(|route| route.moving = Some(Arc::new(migration)));
 }
 

@@ -108,6 +108,8 @@ impl Fixture {
             history: None,
             part: Some(Versioned::new(GroupRecord::parse("part", part.as_bytes()).unwrap().unwrap(), 1)),
             node: Some(Versioned::new(GroupMeta::parse("node", node.as_bytes()).unwrap().unwrap(), 1)),
+            position: None,
+            removed: Vec::new(),
             specs: vec![route("a").cluster, route("b").cluster],
         }
     }

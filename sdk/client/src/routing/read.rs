@@ -252,6 +252,8 @@ impl RouteReader<'_> {
             history: None,
             part: None,
             node: None,
+            position: None,
+            removed: Vec::new(),
             specs: Vec::new(),
         };
         Ok(record.map(bare))

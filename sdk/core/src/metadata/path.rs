@@ -63,3 +63,8 @@ pub fn migration_group(topic: &TopicName, group: &GroupName) -> String {
 pub fn migration_history(topic: &TopicName) -> String {
     format!("{MIGRATIONS}/{topic}/history")
 }
+
+/// Returns the path of the place in the topic's history at which an operator has put a group.
+pub fn migration_position(topic: &TopicName, group: &GroupName) -> String {
+    format!("{MIGRATIONS}/{topic}/r-{group}")
+}

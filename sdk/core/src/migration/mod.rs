@@ -29,7 +29,8 @@
 //! | `<record>/offsets` | [`CutoverOffsets`] | the coordinator |
 //! | `<record>/g-<group>` | [`GroupRecord`] | the coordinator, and consumers when the group switches |
 //! | `<record>/g-wait-until-zmsctl-has-deleted-a-copy-*` | the ephemeral lock of a deletion | `zmsctl` |
-//! | `<record>/history` | [`History`] | the coordinator |
+//! | `<record>/history` | [`History`] | the coordinator, and a manual switch |
+//! | `<record>/r-<group>` | [`GroupPosition`] | `zmsctl` |
 //! | `<record>/p-<group>` | a group that does not read the registry | the driver, a controller and `zmsctl` |
 //! | `<record>/s-<group>` | a share group that may read the topic | the driver, a controller and `zmsctl` |
 //! | a client's registration | [`RegistrationData`](registration::RegistrationData) with an [`Ack`], and a paused producer's [`AckedRanges`] | the client |
@@ -48,6 +49,7 @@ mod copy;
 mod cutover_offsets;
 mod deletion_lock;
 pub mod failover;
+mod group_position;
 mod group_record;
 pub mod hand_over;
 mod history;
@@ -67,8 +69,9 @@ mod write;
 mod write_fence;
 
 pub use self::cutover_offsets::CutoverOffsets;
+pub use self::group_position::GroupPosition;
 pub use self::group_record::{GroupKind, GroupRecord, GroupState};
-pub use self::history::{History, PastCutoverOffsets};
+pub use self::history::{History, ManualSwitch, PastCutoverOffsets};
 pub use crate::consumer::start_offset::StartRule;
 pub use ack::{Ack, AckPhase, Round};
 pub use acked_ranges::AckedRanges;

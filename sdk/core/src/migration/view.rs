@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{
-    cutover_offsets::CutoverOffsets, group_record::GroupRecord, history::History, phase::Phase,
-    record::Record, write::Versioned,
+    cutover_offsets::CutoverOffsets, group_position::GroupPosition, group_record::GroupRecord,
+    history::History, phase::Phase, record::Record, write::Versioned,
 };
 use crate::{
     consumer::start_offset::StartRule,
@@ -28,11 +28,21 @@ pub struct ActiveMigration {
     pub part: Option<Versioned<GroupRecord>>,
     /// The group's entry, which a member rewrites to switch the group. Read for groups.
     pub node: Option<Versioned<GroupMeta>>,
-    /// The record's clusters whose entries are readable. For standalone readers, also the sources of past migrations.
+    /// The content of `R/r-<group>`. Read for groups.
+    pub position: Option<GroupPosition>,
+    /// The record's clusters whose entries are readable. For consumers, also those that the topic has left.
     pub specs: Vec<Arc<ClusterSpec>>,
+    /// The clusters that the topic has left, and whose entries an operator has removed since.
+    pub removed: Vec<ClusterName>,
 }
 
 impl ActiveMigration {
+    /// Creates the state of a record whose other nodes have not been read.
+    pub fn new(record: Versioned<Record>) -> Self {
+        let (specs, removed) = (Vec::new(), Vec::new());
+        Self { record, marks: None, history: None, part: None, node: None, position: None, specs, removed }
+    }
+
     /// Returns the connection settings of `cluster`, if it belongs to the migration.
     pub fn spec(&self, cluster: &ClusterName) -> Option<&Arc<ClusterSpec>> {
         self.specs.iter().find(|spec| spec.name == *cluster)

@@ -186,6 +186,8 @@ mod tests {
             drain_to: Vec::new(),
             final_to: records(pair[0], at + 1),
             base_start: records(pair[1], at + 1),
+            is_copied: None,
+            expires_at_ms: None,
         };
         let mut record = Record::parse("/", br#"{"schema":1,"phase":"idle"}"#).unwrap().unwrap();
         for cluster in retired.chars() {
@@ -194,9 +196,11 @@ mod tests {
         let moving = ActiveMigration {
             record: Versioned::new(record, 1),
             marks: None,
-            history: Some(History { moves: clusters.windows(2).enumerate().map(past).collect() }),
+            history: Some(History { moves: clusters.windows(2).enumerate().map(past).collect(), switches: Vec::new() }),
             part: None,
             node: None,
+            position: None,
+            removed: Vec::new(),
             specs: "abc".chars().map(spec).collect(),
         };
         let route = GroupRoute {

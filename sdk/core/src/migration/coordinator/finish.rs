@@ -185,6 +185,8 @@ impl StepContext<'_> {
         others.extend(self.check_groups());
         if outcome == PastOutcome::Moved {
             let offsets = self.cutover_offsets().cloned().unwrap_or_default();
+            let is_answering = !offsets.final_to.is_empty() && !self.overrides.accept_stragglers;
+            let expires_at_ms = if is_answering { self.source_expiry()? } else { None };
             let past = PastCutoverOffsets {
                 id: self.migration().id.clone(),
                 from: self.from.clone(),
@@ -192,12 +194,28 @@ impl StepContext<'_> {
                 drain_to: offsets.drain_to,
                 final_to: offsets.final_to,
                 base_start: offsets.base_start,
+                is_copied: Some(self.migration().has_copied_history()),
+                expires_at_ms,
             };
             let history = self.state.history.content().map(|history| &history.value);
             let history = history.unwrap_or(&History::default()).with(past);
             others.push(self.state.history.put(path::migration_history(self.topic), history.encode()));
         }
         Ok(self.commit(self.purpose("end"), record, others))
+    }
+
+    /// Returns when the retention of the source's last record has passed. The migration ends without that
+    /// time if the source does not tell its settings.
+    fn source_expiry(&self) -> Decision<Option<u64>> {
+        let settings = match self.state.topic_on(self.from) {
+            Ok(Some(facts)) => &facts.settings,
+            Err(look @ Step::Look(_)) => return Err(look),
+            Ok(None) | Err(_) => return Ok(None),
+        };
+        let deletes = settings.get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+        // -1 is unlimited.
+        let retention = settings.get("retention.ms").and_then(|ms| ms.parse::<u64>().ok());
+        Ok(retention.filter(|_| deletes).map(|ms| self.now.unix_ms.saturating_add(ms)))
     }
 
     /// Aborts the migration. A target that may have been reopened may also have received records, so it is

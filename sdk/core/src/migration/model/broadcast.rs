@@ -174,6 +174,8 @@ fn route(step: usize) -> Arc<GroupRoute> {
         history: None,
         part: Some(Versioned::new(part, 0)),
         node: Some(Versioned::new(entry, 0)),
+        position: None,
+        removed: Vec::new(),
         specs: [A, B].map(cluster_spec).into(),
     };
     Arc::new(GroupRoute {

@@ -389,6 +389,8 @@ impl Scenario {
                     history: None,
                     part: part.as_deref().cloned(),
                     node: Some(Versioned::clone(&node)),
+                    position: None,
+                    removed: Vec::new(),
                     specs: [A, B].map(cluster_spec).into(),
                 })
             }),

@@ -268,6 +268,12 @@ impl Record {
         self.phase.is_before_the_flip() && self.history_copy.is_some_and(|copy| !copy.is_abandoned)
     }
 
+    /// Returns whether the target has the source's records once this migration has cut over. A migration that
+    /// is forced ends its copy early.
+    pub fn has_copied_history(&self) -> bool {
+        self.history_copy.is_some_and(|copy| !copy.is_abandoned) && self.mode != Mode::Forced
+    }
+
     /// Returns `true` if a copier that received its order under the record `ordered` may still commit.
     pub fn allows_copier_of(&self, ordered: &Self) -> bool {
         self.is_copying() && self.id == ordered.id && self.history_copy == ordered.history_copy

@@ -39,7 +39,7 @@ pub struct Repair {
 impl Repair {
     /// Returns the path and the data of each child of the record that must be written. Empty data needs no node.
     pub fn children(&self, topic: &TopicName) -> Vec<(String, Bytes)> {
-        let history = if self.history.moves.is_empty() { Bytes::new() } else { self.history.encode() };
+        let history = if self.history == History::default() { Bytes::new() } else { self.history.encode() };
         let offsets = self.offsets.iter().map(|offsets| (path::migration_offsets(topic), offsets.encode()));
         let parts =
             self.parts.iter().map(|(group, part)| (path::migration_group(topic, group), part.encode()));
@@ -234,7 +234,16 @@ impl Builder<'_> {
     fn add_move(&mut self, id: String, from: &ClusterName, to: &ClusterName) {
         let (final_to, base_start) = (self.ends(from), self.known_starts(&id, to));
         let (from, to, drain_to) = (from.clone(), to.clone(), final_to.clone());
-        let past = PastCutoverOffsets { id, from, to, drain_to, final_to, base_start };
+        let past = PastCutoverOffsets {
+            id,
+            from,
+            to,
+            drain_to,
+            final_to,
+            base_start,
+            is_copied: None,
+            expires_at_ms: None,
+        };
         self.repair.history = self.repair.history.with(past);
     }
 
