@@ -158,7 +158,7 @@ fn read_varint(bytes: &mut &[u8]) -> Option<i64> {
 }
 
 /// FNV-1a. Detects metadata that was truncated, corrupted or copied to another offset, but not tampering.
-fn checksum(position: i64, kind: u8, content: &[u8]) -> [u8; 4] {
+pub(super) fn checksum(position: i64, kind: u8, content: &[u8]) -> [u8; 4] {
     let all = position.to_be_bytes().into_iter().chain([kind]).chain(content.iter().copied());
     all.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)).to_be_bytes()
 }

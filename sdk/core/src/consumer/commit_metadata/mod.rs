@@ -6,6 +6,7 @@
 //!
 //! ```text
 //! zms1 start:<id> done:<base64url> topic:<id>@<offset> cluster:<hash> since:<ms>/<partitions> unregistered
+//!     stay:<id> stored:<began>/<handled>@<log>
 //! ```
 //!
 //! Words are separated by spaces. The first is the version, and readers ignore words that they do not know. Other
@@ -15,9 +16,11 @@
 mod context;
 mod done_set;
 mod done_word;
+mod history_words;
 
 pub use context::{ClusterHash, CommitContext, CommitOrigin, GroupStart, TopicId};
 pub use done_set::DoneSet;
+pub use history_words::{HistoryWords, StoredProgress};
 
 /// The first word: the format's version.
 const VERSION: &str = "zms1";
