@@ -90,6 +90,12 @@ impl GroupRecord {
         self.kind == GroupKind::Java || self.from_at.iter().any(Option::is_some)
     }
 
+    /// Returns whether the group is known not to have run before the migration. The offsets on the source of
+    /// a failover are unknown, and a skipped group has given up what it had not read.
+    pub(crate) fn had_never_run(&self) -> bool {
+        !self.from_at.is_empty() && !self.had_started() && self.state != GroupState::Skipped
+    }
+
     /// Encodes the znode's data.
     pub fn encode(&self) -> Bytes {
         let kind = match self.kind {

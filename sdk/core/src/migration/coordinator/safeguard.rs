@@ -159,6 +159,12 @@ pub(crate) enum Safeguard {
     RepairTime,
     /// A repair believes a client only if its copy accepts writes.
     CheckedClaims,
+    /// A reader that has read a history copy's source starts behind the copy.
+    CopyOnce,
+    /// A reader that has lost a history copy's source reads the copy.
+    CopyAfterLoss,
+    /// The registry notes the stay into which a group was reset.
+    ResetPosition,
 }
 
 /// Returns `true` if a test has disabled the rule, which never happens in this build.

@@ -8,8 +8,12 @@
 //! The SDK's consumers, the lag and `group reset-offsets` all use these functions, so they agree on what a
 //! reader has yet to read.
 
+mod cursor;
+mod locate;
 mod stay;
 
+pub use cursor::{Cursor, Gap, Next, Visit};
+pub use locate::{LogFacts, MustRead, OffsetStore, Reader};
 pub use stay::{Arrival, End, Loss, Stay, TopicHistory};
 
 /// Returns the offset of `partition`. A partition that was added later starts and ends at 0.
