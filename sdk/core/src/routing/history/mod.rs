@@ -10,10 +10,14 @@
 
 mod cursor;
 mod locate;
+mod reset;
 mod stay;
+#[cfg(test)]
+mod tests;
 
 pub use cursor::{Cursor, Gap, Next, Visit};
 pub use locate::{LogFacts, MustRead, OffsetStore, Reader};
+pub use reset::{HistoryReset, ResetFacts};
 pub use stay::{Arrival, End, Loss, Stay, TopicHistory};
 
 /// Returns the offset of `partition`. A partition that was added later starts and ends at 0.
