@@ -13,8 +13,8 @@ use std::{
 };
 
 use super::{
-    Blocker, BrokerAction, BrokerQuery, Coordinator, GroupMembers, ObservedState, PartitionEnds, Safeguard,
-    Step,
+    Blocker, BrokerAction, BrokerQuery, Coordinator, GroupMembers, NodeState, ObservedState, PartitionEnds,
+    Safeguard, Step,
     context::{Decision, MigratingGroup, StepContext, is_broadcast, wait, wait_for_all},
     memory::Memory,
     reads::start_queries,
@@ -27,8 +27,8 @@ use crate::{
         name::{ClusterName, GroupName},
     },
     migration::{
-        AckPhase, CutoverOffsets, GroupKind, GroupRecord, GroupState, Mode, OtherFields, Phase, Record,
-        member::covers,
+        AckPhase, CutoverOffsets, GroupKind, GroupRecord, GroupState, History, Mode, OtherFields, Phase,
+        Record, member::covers,
     },
 };
 
@@ -161,11 +161,13 @@ impl<'a> StepContext<'a> {
 
     fn initial_group_record(&self, group: &GroupName, ends: &[PartitionEnds]) -> Decision<GroupRecord> {
         let committed = self.state.committed(self.to, group)?;
+        let wants_former_stay = self.wants_former_stay(group);
         let start = |(partition, ends): (usize, &PartitionEnds)| {
             let commit =
                 committed.get(partition).and_then(Option::as_ref).filter(|commit| self.is_valid(commit));
             match commit {
                 Some(commit) if !without(Safeguard::OwnStart) => ends.unread(Some(commit.offset)).start,
+                _ if wants_former_stay => ends.start,
                 _ => ends.high,
             }
         };
@@ -176,10 +178,36 @@ impl<'a> StepContext<'a> {
         ))
     }
 
+    /// Returns whether the group has never run, and will begin with the topic's older records when it does.
+    /// Its only offsets on the source are then those that the previous migration has committed for it.
+    fn awaits_history(&self, group: &GroupName) -> bool {
+        let Ok(commits) = self.state.committed(self.from, group) else { return false };
+        let previous = self.state.parts.get(group).and_then(NodeState::content);
+        let is_unchanged = previous.is_some_and(|it| it.value.had_never_run()) && !self.is_running(group);
+        self.wants_history(group)
+            && commits.iter().flatten().all(|commit| is_unchanged && commit.tag.is_some())
+    }
+
+    fn wants_history(&self, group: &GroupName) -> bool {
+        let consume_from = self.state.groups.get(group).map(|entry| entry.value.consume_from);
+        consume_from.is_some_and(|from| from != ConsumeFrom::Latest) && self.kind_of(group) == GroupKind::Sdk
+    }
+
+    /// Returns whether a group without a commit on the target still needs the records of the topic's earlier
+    /// stay there. A migration has waited for each group that had run, and a manual switch for none.
+    fn wants_former_stay(&self, group: &GroupName) -> bool {
+        let Some(history) = self.state.history.content() else { return false };
+        let History { moves, switches } = &history.value;
+        (moves.iter().any(|it| it.from == *self.to) && self.awaits_history(group))
+            || (switches.iter().any(|it| it.from == *self.to) && self.wants_history(group))
+    }
+
     /// Creates the group record, including the group's committed offsets on the source if they were read.
     pub(super) fn new_group_record(&self, group: &GroupName, start_at: Vec<i64>) -> GroupRecord {
         let from_at = self.state.committed(self.from, group).map(|commits| {
-            let offset = |commit: &Option<super::Commit>| commit.as_ref().map(|commit| commit.offset);
+            let has_run = !self.awaits_history(group);
+            let offset =
+                |commit: &Option<super::Commit>| commit.as_ref().filter(|_| has_run).map(|it| it.offset);
             commits.iter().map(offset).collect()
         });
         let group_record = GroupRecord {

@@ -10,6 +10,9 @@
 
 mod cursor;
 mod locate;
+#[cfg(test)]
+#[cfg(not(loom))]
+mod model;
 mod reset;
 mod stay;
 #[cfg(test)]
