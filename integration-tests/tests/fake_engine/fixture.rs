@@ -65,6 +65,14 @@ impl Fixture {
         self.change(|present| present.cluster = route(cluster).cluster);
     }
 
+    /// Tells the subscription that an operator has removed the entry of a former cluster.
+    pub(crate) fn remove_cluster(&self, cluster: &str) {
+        let removed = vec![ClusterName::new(cluster).unwrap()];
+        let moving =
+            ActiveMigration { removed, ..ActiveMigration::new(Versioned::new(Record::default(), 1)) };
+        self.change(|route| route.moving = Some(Arc::new(moving)));
+    }
+
     /// Waits until a subscription has taken the current route from the channel, which keeps only the latest.
     /// It does not sleep, so that the caller can change the route again before the member's next poll.
     pub(crate) async fn route_received(&self) {
@@ -103,14 +111,14 @@ impl Fixture {
         let cluster = self.route.borrow().cluster.name.clone();
         let node = format!(r#"{{"schema":1,"topic":"orders","cluster":"{cluster}"}}"#);
         ActiveMigration {
-            record: Versioned::new(Record::parse("record", record.as_bytes()).unwrap().unwrap(), 1),
             marks: Some(marks.clone()),
-            history: None,
             part: Some(Versioned::new(GroupRecord::parse("part", part.as_bytes()).unwrap().unwrap(), 1)),
             node: Some(Versioned::new(GroupMeta::parse("node", node.as_bytes()).unwrap().unwrap(), 1)),
-            position: None,
-            removed: Vec::new(),
             specs: vec![route("a").cluster, route("b").cluster],
+            ..ActiveMigration::new(Versioned::new(
+                Record::parse("record", record.as_bytes()).unwrap().unwrap(),
+                1,
+            ))
         }
     }
 

@@ -7,7 +7,10 @@ use zms_integration_tests::{
     recorder::Recorder,
     wait::{TIMEOUT, eventually},
 };
-use zms_sdk::status::State;
+use zms_sdk::{
+    Subscription,
+    status::{Cause, Health, State},
+};
 
 use crate::{
     fake::Event,
@@ -82,46 +85,63 @@ async fn a_member_waits_for_the_partitions_of_others() {
     second.shutdown(TIMEOUT).await.unwrap();
 }
 
+fn waits_for(subscription: &Subscription, name: &str, words: &str) -> bool {
+    let Health::Degraded { causes } = subscription.health() else { return false };
+    causes.iter().any(|it| matches!(it, Cause::Move { cluster, reason } if cluster.as_str() == name && reason.contains(words)))
+}
+
 #[tokio::test]
-async fn stalled_drain_is_forced_at_the_timeout_and_counted() {
+async fn a_stalled_drain_is_reported_and_loses_nothing() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
     new.fill(0, 5);
     let script = Recorder::new();
     script.hold(0, 2);
-    // The backlog is known only if it is read within the switch limit.
-    let subscriber = fixture.subscriber().switch_limit(Duration::from_secs(3));
-    let sub = script.subscribe_blocking(subscriber.drain_limit(Duration::from_millis(500)));
+    let sub = script.subscribe(fixture.subscriber().switch_limit(Duration::from_millis(500)));
     eventually("one message is stuck", || script.started(0).len() == 3).await;
-    eventually("the earlier offsets are committed", || old.committed(0) == Some(2)).await;
     fixture.switch_to("b");
-    eventually("the new cluster is joined", || !new.state().members.is_empty()).await;
-    assert_eq!(old.committed(0), Some(2));
+    eventually("the health names the old cluster", || waits_for(&sub, "a", "no progress")).await;
+    assert!(new.state().members.is_empty());
     script.release(0, 2);
     eventually("the new cluster is handled", || new.committed(0) == Some(5)).await;
-    let counts = counts(&sub);
-    assert_eq!((counts.switches, counts.forced_switches, counts.late_completions), (1, 1, 1));
-    assert_eq!(counts.passed_over_abandoned, 3);
-    assert_eq!(old.committed(0), Some(2), "the late completion is not committed");
+    assert_eq!((old.committed(0), counts(&sub).forced_switches), (Some(5), 0));
+    eventually("it is healthy", || sub.health() == Health::Healthy).await;
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test]
-async fn unreachable_old_cluster_is_abandoned_after_its_own_timeout() {
+async fn an_unreachable_old_cluster_is_awaited_until_an_operator_gives_it_up() {
     let (fixture, old) = Fixture::new(1);
     let new = fixture.engine.cluster("b", 1);
     old.fill(0, 5);
     new.fill(0, 5);
-    let script = Recorder::new();
-    let subscriber = fixture.subscriber().switch_limit(NEVER).unreachable_limit(Duration::from_millis(500));
-    let sub = script.subscribe(subscriber);
+    let sub = Recorder::new().subscribe(fixture.subscriber().unreachable_limit(Duration::from_millis(500)));
     eventually("the old cluster is handled", || old.committed(0) == Some(5)).await;
     old.state().down = true;
     old.state().slow = Duration::from_millis(200);
     fixture.switch_to("b");
+    eventually("the health names the old cluster", || waits_for(&sub, "a", "does not respond")).await;
+    assert!(new.state().members.is_empty());
+    fixture.remove_cluster("a");
     eventually("the new cluster is handled", || new.committed(0) == Some(5)).await;
     assert_eq!(counts(&sub).forced_switches, 1);
+    sub.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_log_whose_last_records_are_compacted_is_finished() {
+    let (fixture, old) = Fixture::new(1);
+    let new = fixture.engine.cluster("b", 1);
+    old.fill(0, 5);
+    old.compact_from(0, 3);
+    new.fill(0, 5);
+    let script = Recorder::new();
+    let sub = script.subscribe(fixture.subscriber());
+    script.at_least(3).await;
+    fixture.switch_to("b");
+    eventually("the new cluster is handled", || new.committed(0) == Some(5)).await;
+    assert_eq!(counts(&sub).forced_switches, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -184,27 +204,6 @@ async fn changed_cluster_settings_rebuild_the_client_at_the_same_offsets() {
         assert_eq!(script.started(p), (0..110).collect::<Vec<_>>(), "each once");
     }
     assert_eq!((counts(&sub).rebuilds, counts(&sub).switches), (1, 0));
-    sub.shutdown(TIMEOUT).await.unwrap();
-}
-
-#[tokio::test]
-async fn suspended_group_does_not_abandon_its_old_cluster() {
-    let (fixture, old) = Fixture::new(1);
-    let new = fixture.engine.cluster("b", 1);
-    fixture.change(|route| route.suspended = true);
-    old.fill(0, 5);
-    new.fill(0, 5);
-    let script = Recorder::new();
-    // After the suspension, the drain must fit in this limit. It takes up to a second without a stall.
-    let limit = Duration::from_secs(4);
-    let sub = script.subscribe(fixture.subscriber().switch_limit(limit));
-    sub.ready().await.unwrap();
-    fixture.switch_to("b");
-    tokio::time::sleep(limit + Duration::from_secs(1)).await;
-    assert!(new.state().members.is_empty());
-    fixture.change(|route| route.suspended = false);
-    eventually("both are handled", || old.committed(0) == Some(5) && new.committed(0) == Some(5)).await;
-    assert_eq!(counts(&sub).forced_switches, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 
@@ -283,9 +282,11 @@ async fn a_reverted_switch_to_an_unreachable_cluster_is_reported_and_the_member_
     fixture.switch_to("b");
     fixture.route_received().await;
     fixture.switch_to("a");
-    eventually("b is abandoned", || counts(&sub).forced_switches == 1).await;
+    eventually("the health names b", || waits_for(&sub, "b", "does not respond")).await;
     a.fill(0, 5);
     eventually("a is handled", || a.committed(0) == Some(5)).await;
+    fixture.remove_cluster("b");
+    eventually("b is given up", || counts(&sub).forced_switches == 1).await;
     sub.shutdown(TIMEOUT).await.unwrap();
     assert_eq!((a.state().members.len(), counts(&sub).forced_switches), (1, 1));
 }

@@ -125,6 +125,11 @@ impl FakeCluster {
         }
     }
 
+    /// Removes the records from `offset` on, as compaction does, so that the log's end stays.
+    pub(crate) fn compact_from(&self, partition: i32, offset: i64) {
+        self.state().log_mut(partition).records.retain(|record| record.offset < offset);
+    }
+
     pub(crate) fn committed(&self, partition: i32) -> Option<i64> {
         self.state().committed.get(&partition).copied()
     }

@@ -9,6 +9,7 @@ use zms_integration_tests::{
     recorder::Recorder,
     wait::{TIMEOUT, eventually},
 };
+use zms_sdk::status::{Cause, Health};
 
 use super::support::{Kafka, LONG_SESSION, STEADY_SESSION, route, subscriber, until_committed};
 
@@ -57,7 +58,7 @@ async fn members_drain_the_old_cluster_and_start_the_new_one_at_its_beginning() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn dead_old_cluster_is_abandoned_after_the_timeout() {
+async fn dead_old_cluster_is_finished_when_it_returns() {
     let (a, b) = (Kafka::start("a", 1), Kafka::start("b", 1));
     a.fill(0, 5);
     b.fill(0, 5);
@@ -68,8 +69,13 @@ async fn dead_old_cluster_is_abandoned_after_the_timeout() {
     until_committed(&a, 1, 5).await;
     a.mock.all_brokers_down().unwrap();
     sender.send_replace(route(&b.spec));
+    let names_a = |cause: &Cause| matches!(cause, Cause::Move { cluster, .. } if cluster.as_str() == "a");
+    let is_reported = || matches!(sub.health(), Health::Degraded { causes } if causes.iter().any(names_a));
+    eventually("the health names the old cluster", is_reported).await;
+    assert_eq!(handler.count(), 5);
+    a.mock.all_brokers_up().unwrap();
     until_committed(&b, 1, 5).await;
-    assert_eq!(sub.inspect().counts.forced_switches, 1);
+    assert_eq!(sub.inspect().counts.forced_switches, 0);
     sub.shutdown(TIMEOUT).await.unwrap();
 }
 

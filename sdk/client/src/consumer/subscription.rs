@@ -227,6 +227,11 @@ impl Subscription {
     /// The new offset is committed, even if it is lower than before. Queued messages are discarded. A running handler
     /// finishes before the first message at the new offset starts, and its outcome is ignored.
     ///
+    /// If the earliest message or the time lies on a cluster that the topic has left, the handler gets the
+    /// partition's records from there first, and the returned offset is where it then continues. Only that
+    /// offset is committed, so a rebalance or a shutdown ends the earlier part, which the subscription logs
+    /// as an error.
+    ///
     /// A seek that an assignment callback awaits itself applies to the cluster of that call. To start at offsets that
     /// the service has stored, use [`Subscriber::start_offsets`](crate::Subscriber::start_offsets) instead.
     ///

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use super::{EngineError, FailureKind};
+
 /// The result of [`ConsumerControl::log_ids`](super::ConsumerControl::log_ids).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LogIds {
@@ -35,4 +37,12 @@ pub enum LogState {
         /// Whether the group's commit may have been made on the earlier log.
         outdates_commit: bool,
     },
+}
+
+impl LogIds {
+    /// Returns the error of a service with stored offsets, which cannot start while the ids are unknown.
+    pub(crate) fn needed_for_stored_offsets() -> EngineError {
+        let reason = "stored offsets need the topic's log ids, and the registry cannot be read".to_owned();
+        EngineError { kind: FailureKind::Other, reason }
+    }
 }

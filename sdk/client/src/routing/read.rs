@@ -15,9 +15,11 @@ use zms_core::{
         property::Dropped,
     },
     migration::{
-        ActiveMigration, CutoverOffsets, GroupRecord, History, Record, Versioned, failover::standby_of,
+        ActiveMigration, CutoverOffsets, GroupPosition, GroupRecord, History, Record, Versioned,
+        failover::standby_of,
     },
     routing::{
+        history::{Loss, TopicHistory},
         resolve::{ClusterDescription, ClusterFault, Target, group_target, resolve_cluster, topic_target},
         route::{GroupRoute, Source, TopicRoute, Traffic},
     },
@@ -144,11 +146,7 @@ impl RouteReader<'_> {
             topic_target(record_of(migration.as_ref()), &meta, &self.context.router.config.addresses);
         let Target { cluster, traffic } = target;
         let cluster = self.cluster(&cluster).await?;
-        // A lagging reader may have to drain the topic's former clusters first. Producers have no history.
-        let past =
-            migration.iter().flat_map(|migration| &migration.history).flat_map(|history| &history.moves);
-        let former = past.map(|past| past.from.clone()).collect();
-        let migration = self.with_clusters(migration, former).await?;
+        let migration = self.with_clusters(migration).await?;
         Ok(Some(Route::Topic(Arc::new(TopicRoute {
             topic: topic.clone(),
             cluster,
@@ -198,7 +196,7 @@ impl RouteReader<'_> {
         let Target { cluster, traffic } = target;
         let cluster = self.cluster(&cluster).await?;
         let migration = migration.map(|migration| ActiveMigration { node: Some(meta.clone()), ..migration });
-        let migration = self.with_clusters(migration, Vec::new()).await?;
+        let migration = self.with_clusters(migration).await?;
         let meta = meta.value;
         Ok(Some(Route::Group(Arc::new(GroupRoute {
             group: group.clone(),
@@ -246,35 +244,28 @@ impl RouteReader<'_> {
     /// Reads only the migration record of a topic.
     async fn migration(&mut self, topic: &TopicName) -> Result<Option<ActiveMigration>, ReadAbort> {
         let record = self.parsed(&path::migration(topic), Record::parse_for_client).await?;
-        let bare = |record| ActiveMigration {
-            record,
-            marks: None,
-            history: None,
-            part: None,
-            node: None,
-            position: None,
-            removed: Vec::new(),
-            specs: Vec::new(),
-        };
-        Ok(record.map(bare))
+        Ok(record.map(ActiveMigration::new))
     }
 
-    /// Reads the migration record, the cutover offsets, the history and the group's record.
+    /// Reads the migration record, the cutover offsets, the history, and the group's record and position.
     async fn migration_for_group(
         &mut self,
         topic: &TopicName,
         group: &GroupName,
     ) -> Result<Option<ActiveMigration>, ReadAbort> {
         let Some(mut migration) = self.migration(topic).await? else { return Ok(None) };
-        let group_record = path::migration_group(topic, group);
+        let (group_record, position) =
+            (path::migration_group(topic, group), path::migration_position(topic, group));
         self.prefetch(vec![
             path::migration_offsets(topic),
             path::migration_history(topic),
             group_record.clone(),
+            position.clone(),
         ])
         .await;
         self.add_cutover_offsets(topic, &mut migration).await?;
         migration.part = self.optional_node(&group_record, GroupRecord::parse).await?;
+        migration.position = self.optional_node(&position, GroupPosition::parse).await?.map(|it| it.value);
         Ok(Some(migration))
     }
 
@@ -289,12 +280,12 @@ impl RouteReader<'_> {
         Ok(())
     }
 
-    /// Adds the clusters that a running migration involves, and then `former`. An unusable one is skipped, so that the
-    /// others remain usable.
+    /// Adds the clusters that a running migration involves, and those that the topic has left, which a
+    /// consumer may have to read first. Producers have no history. An unusable cluster is skipped, so that
+    /// the others remain usable.
     async fn with_clusters(
         &mut self,
         migration: Option<ActiveMigration>,
-        former: Vec<ClusterName>,
     ) -> Result<Option<Arc<ActiveMigration>>, ReadAbort> {
         let Some(mut migration) = migration else { return Ok(None) };
         let record = &migration.record.value;
@@ -302,10 +293,22 @@ impl RouteReader<'_> {
         if record.is_running() {
             clusters.extend([&record.from, &record.to, &record.tail].into_iter().flatten().cloned());
         }
-        for cluster in clusters.into_iter().chain(former) {
-            if migration.spec(&cluster).is_none() {
-                let spec = self.cluster(&cluster).await.map(Some);
-                migration.specs.extend(self.skip_rejected(&path::cluster(&cluster), spec)?);
+        let needed = clusters.len();
+        if migration.history.is_some() {
+            let stays = TopicHistory::new(&migration, 0).stays.into_iter();
+            clusters.extend(stays.filter(|stay| stay.loss != Some(Loss::Deleted)).map(|stay| stay.cluster));
+        }
+        for (index, cluster) in clusters.into_iter().enumerate() {
+            if migration.spec(&cluster).is_some() || migration.removed.contains(&cluster) {
+                continue;
+            }
+            match self.cluster(&cluster).await {
+                Err(ReadAbort::Refused(Rejection { fault: RouteFault::UnknownCluster { .. }, .. }))
+                    if index >= needed =>
+                {
+                    migration.removed.push(cluster);
+                }
+                spec => migration.specs.extend(self.skip_rejected(&path::cluster(&cluster), spec.map(Some))?),
             }
         }
         Ok(Some(Arc::new(migration)))

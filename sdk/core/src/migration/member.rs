@@ -10,7 +10,7 @@ use super::{
     producer::end_of_round,
     record::Record,
     registration::{RegistrationData, Role},
-    view::{GroupView, Placement, member_plan},
+    view::{ClusterPlacement, GroupView, Placement, member_plan},
     write::{Versioned, Write, WriteOp, Written},
 };
 use crate::{
@@ -231,6 +231,11 @@ impl ConsumerParticipant {
         self.place(self.view.as_ref().map_or_else(|| Placement::at(cluster), member_plan));
     }
 
+    /// Makes a consumer without a view consume a second cluster.
+    pub(crate) fn add_cluster(&mut self, cluster: ClusterName) {
+        self.placement.guests.push(ClusterPlacement::active(cluster));
+    }
+
     fn place(&mut self, mut placement: Placement) {
         if placement.held.is_some() {
             self.placement.held = placement.held;
@@ -416,7 +421,6 @@ pub(super) fn switch_group(
 #[cfg(test)]
 mod tests {
     use super::{MemberEffect::*, *};
-    use crate::migration::ClusterPlacement;
 
     #[test]
     fn placement_changes_are_reported_with_stops_first() {

@@ -73,6 +73,8 @@ pub(crate) struct PollStatus {
     /// The topics in the group's entry that the subscription does not use.
     pub(crate) unused_links: Vec<Cause>,
     pub(crate) migration: MigrationStatus,
+    /// Why the consumer does not get through the topic's former clusters.
+    pub(crate) obstacle: Option<Cause>,
     /// The subscription has received an assignment at some point.
     pub(crate) has_run: bool,
     /// Since when it has had no assignment.
@@ -134,6 +136,7 @@ impl SubscriptionContext {
                 retry_topic: None,
                 unused_links: Vec::new(),
                 migration: MigrationStatus::default(),
+                obstacle: None,
                 has_run: false,
                 unassigned_since: Some(SystemTime::now()),
                 last_poll: (Instant::now(), SystemTime::now()),

@@ -88,6 +88,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     let settings = context.view().unused_settings.clone().map(|reason| Cause::Settings { reason });
     let dead_letter_topic = context.view().dead_letter_topic.clone();
     let retry_topic = context.view().retry_topic.clone();
+    let obstacle = context.view().obstacle.clone();
     let unused_links = context.view().unused_links.clone();
     let mut causes: Vec<Cause> = [
         error,
@@ -102,6 +103,7 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
             .as_ref()
             .and_then(|secondary| callback_problem(secondary.view().assigned.clone())),
         migration.failure().map(|(cluster, reason)| Cause::Move { cluster, reason }),
+        obstacle,
         joining,
         assigned.as_ref().and_then(|assigned| assigned.assignment_problem.lock().clone()),
         outage.map(|since| Cause::RegistryAway { since }),

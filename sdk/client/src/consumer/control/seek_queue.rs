@@ -11,7 +11,7 @@ const CAPACITY: usize = 16;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum SeekTo {
-    /// The log start offset.
+    /// The oldest retained message.
     Earliest,
     /// The log end offset, so that only new messages are handled.
     Latest,

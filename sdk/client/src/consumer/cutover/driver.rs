@@ -18,6 +18,7 @@ use zms_core::{
             AbandonCause, ClientProgress, ClientTarget, ConsumerCutover, CutoverEffect, CutoverStatus,
             DrainOutcome, is_migrating,
         },
+        history::Visit,
         route::GroupRoute,
     },
     text::escaped,
@@ -28,8 +29,9 @@ use super::{
     client::{ClientDriver, ClientState},
     drain_lag::DrainLagMonitor,
     early_connections::EarlyConnections,
-    missed_copies::{MissedCopies, Visit},
+    locate::history_of,
     probe::GroupOffsetsProbe,
+    replay::Replays,
     route_feed::RouteFeed,
     secondary::{Exit, SecondaryConsumer},
 };
@@ -71,15 +73,18 @@ pub(crate) struct RegistrationHandle {
 
 /// Runs a [`ConsumerCutover`] and the primary client.
 pub(crate) struct CutoverDriver {
-    machine: ConsumerCutover,
+    pub(super) machine: ConsumerCutover,
     /// The origin of the machine's clock.
-    started: Instant,
-    client: ClientDriver,
-    /// The copies that a standalone reader reads before the machine runs, and the one that the machine drains.
-    missed: (Vec<Visit>, Option<Visit>),
+    pub(super) started: Instant,
+    pub(super) client: ClientDriver,
+    /// The id of the last stay of the topic that the machine has settled in.
+    pub(super) stay: String,
+    /// The route from which that was derived.
+    noted: Option<Arc<GroupRoute>>,
     routes: RouteFeed,
+    pub(super) replays: Replays,
     /// The latest route as the registry has it. The machine's route keeps old settings until the primary has probed the new ones.
-    latest_route: Arc<GroupRoute>,
+    pub(super) latest_route: Arc<GroupRoute>,
     secondary: Option<SecondaryConsumer>,
     /// Secondaries that are leaving their cluster.
     closing: Vec<SecondaryConsumer>,
@@ -99,19 +104,14 @@ impl CutoverDriver {
         registration: Option<RegistrationHandle>,
     ) -> Self {
         let route = Arc::clone(&routes.borrow_and_update());
-        let MissedCopies { mut visits, gaps } = MissedCopies::find(&route, &client.options.mode);
-        for gap in &gaps {
-            client.report_gap(gap);
-        }
-        // The machine follows a running migration while it drains, but cannot stop before a log's end.
-        let last = visits.pop_if(|visit| visit.limits.is_none());
-        let start_clusters: Vec<_> = last.iter().map(|visit| visit.route.cluster.name.as_str()).collect();
         let membership = membership(&client, &route);
         let driver = Self {
             latest_route: Arc::clone(&route),
-            machine: ConsumerCutover::new(route, membership, client.options.drain_timeouts, &start_clusters),
-            missed: (visits, last),
+            machine: ConsumerCutover::new(route, membership, client.options.drain_timeouts, None),
+            stay: String::new(),
+            noted: None,
             started: Instant::now(),
+            replays: Replays::new(routes.clone()),
             routes: RouteFeed::new(routes, client.context.shared.wakeup.waker()),
             client,
             secondary: None,
@@ -128,32 +128,19 @@ impl CutoverDriver {
 
     /// Runs until the subscription is stopped, then leaves the group. Returns the number of handlers still running.
     pub(crate) async fn run(mut self, sleeper: Sleeper) -> usize {
-        let (visits, last) = std::mem::take(&mut self.missed);
-        for visit in visits {
-            if let Some(stopped) = self.client.read_missed(visit, &sleeper).await {
-                return self.client.close(stopped);
-            }
-        }
-        let has_arrived =
-            last.inspect(|visit| self.client.arrive(visit)).is_some_and(|it| it.arrival.is_some());
-        let first = Connecting::new(self.machine.primary().clone(), has_arrived);
-        let mut primary =
-            ClientState::Connecting(Connecting { resumes: self.machine.is_switching(), ..first });
+        let first = ClientState::Connecting(Connecting::new(self.machine.primary().clone(), false));
+        let mut primary = self.start(first, &sleeper).await;
         let mut workers = WorkerMonitor::new();
         while self.client.context.stop.deadline().is_none() {
             self.reap_secondaries();
-            while let Some(route) = self.routes.next() {
-                self.latest_route = Arc::clone(&route);
-                self.receive_route(&primary, route);
-                primary = self.perform_effects(primary);
+            if let Some(route) = self.routes.next() {
+                primary = self.follow(primary, route, &sleeper).await;
+                continue;
             }
             self.machine.poll(self.started.elapsed(), self.status());
             primary = self.perform_effects(primary);
 
             primary = self.client.poll(primary, self.machine.route(), self.machine.is_switching());
-            if let Some(elapsed) = self.client.open_failure() {
-                self.machine.handle_open_failure(elapsed);
-            }
             primary = self.perform_effects(primary);
             if let Some(route) = self.client.poll_settings(&primary) {
                 self.apply_route(route);
@@ -161,6 +148,8 @@ impl CutoverDriver {
             }
             self.report_progress(&primary);
             primary = self.perform_effects(primary);
+            self.replays.poll(&self.client, &primary);
+            self.note_stay(&mut primary);
             workers.check(&self.client.context, &self.client.options);
             let due = self.client.next_poll(&primary);
             sleeper.sleep_until(due).await;
@@ -172,6 +161,85 @@ impl CutoverDriver {
             sleeper.sleep_until(end).await;
         }
         self.shut_down(primary)
+    }
+
+    /// Reads what the consumer has missed of its topic, and starts the machine.
+    async fn start(&mut self, primary: ClientState, sleeper: &Sleeper) -> ClientState {
+        match self.locate(sleeper).await {
+            Some(cursor) => self.catch_up(cursor, primary, sleeper).await,
+            None => self.start_machine(primary, None, None),
+        }
+    }
+
+    async fn follow(
+        &mut self,
+        primary: ClientState,
+        route: Arc<GroupRoute>,
+        sleeper: &Sleeper,
+    ) -> ClientState {
+        let is_other_topic = route.topic != self.latest_route.topic;
+        self.latest_route = Arc::clone(&route);
+        if let Some(cursor) = self.falls_behind(&route) {
+            self.close_secondary();
+            return self.catch_up(cursor, primary, sleeper).await;
+        }
+        self.receive_route(&primary, route);
+        let primary = self.perform_effects(primary);
+        if is_other_topic && primary.assigned().is_none() {
+            self.start(primary, sleeper).await
+        } else {
+            primary
+        }
+    }
+
+    /// Replaces the machine by one on the latest route, whose stay the consumer begins as `visit` says.
+    pub(super) fn start_machine(
+        &mut self,
+        primary: ClientState,
+        mut visit: Option<Visit>,
+        failover_source: Option<&str>,
+    ) -> ClientState {
+        let route = Arc::clone(&self.latest_route);
+        let (membership, timeouts) = (membership(&self.client, &route), self.client.options.drain_timeouts);
+        self.machine = ConsumerCutover::new(route, membership, timeouts, failover_source);
+        (self.stay, self.noted) = (visit.as_ref().map_or_default(|visit| visit.stay.id.clone()), None);
+        // A group's route can lead to a former stay, which the group then reads like any log.
+        if let Some(visit) = &mut visit {
+            visit.stay.limit = None;
+        }
+        let primary = self.client.enter_stay(primary, self.machine.primary().clone(), visit.as_ref());
+        self.client.set_obstacle(None);
+        self.publish_status();
+        primary
+    }
+
+    /// Returns the latest route. A consumer that has no machine yet needs none of the earlier ones.
+    pub(super) fn skip_to_latest_route(&mut self) -> Arc<GroupRoute> {
+        if let Some(route) = std::iter::from_fn(|| self.routes.next()).last() {
+            self.latest_route = route;
+        }
+        Arc::clone(&self.latest_route)
+    }
+
+    /// Notes the stay that the machine has settled in, for the commits, or else what its drain waits for.
+    fn note_stay(&mut self, primary: &mut ClientState) {
+        match self.machine.obstacle(self.started.elapsed()) {
+            Some((cluster, obstacle)) => self.client.wait_for(cluster, &obstacle.to_string()),
+            None => self.client.set_obstacle(self.replays.obstacle()),
+        }
+        let route = self.machine.route();
+        if self.machine.is_switching() || primary.route().cluster.name != route.cluster.name {
+            return;
+        }
+        if self.noted.as_ref().is_none_or(|noted| !Arc::ptr_eq(noted, route)) {
+            self.noted = Some(Arc::clone(route));
+            self.stay =
+                history_of(route).map_or_default(|(history, current)| history.stays[current].id.clone());
+        }
+        // The source of a running migration may still have records for the consumer.
+        if !is_migrating(route) && self.secondary.is_none() {
+            primary.commit_in(&self.stay);
+        }
     }
 
     /// Leaves most of the shutdown's time to the handlers.
@@ -275,6 +343,14 @@ impl CutoverDriver {
         while let Some(effect) = self.machine.next_effect() {
             // An effect may leave work for the next poll, which must not wait for a timer.
             self.client.context.shared.wakeup.notify();
+            if matches!(
+                effect,
+                CutoverEffect::RestartPrimary(_)
+                    | CutoverEffect::SwitchPrimary { .. }
+                    | CutoverEffect::Promote(_)
+            ) {
+                *self.client.context.shared.visit.lock() = None;
+            }
             let group = &self.client.context.group;
             match effect {
                 CutoverEffect::UpdatePrimary { target, rejoin } => {
@@ -283,7 +359,7 @@ impl CutoverDriver {
                 CutoverEffect::RestartPrimary(target) => primary = self.client.restart(primary, target),
                 CutoverEffect::SwitchPrimary { target, outcome, lag, returns } => {
                     self.report_switch(primary.route(), target.cluster(), outcome, lag, returns);
-                    primary = self.client.switch(primary, target, outcome != DrainOutcome::Unreachable);
+                    primary = self.client.switch(primary, target, !matches!(outcome, DrainOutcome::Lost(_)));
                 }
                 CutoverEffect::Promote(target) => primary = self.promote(primary, target),
                 CutoverEffect::OpenSecondary(target) => {
@@ -317,8 +393,8 @@ impl CutoverDriver {
                 CutoverEffect::ReportDetour { cluster, has_records: false } => {
                     info!(%group, %cluster, "the reverted switch left no records on this cluster");
                 }
-                CutoverEffect::ReportAbandoned { route, lag, cause } => {
-                    self.report_abandoned(&route, lag, cause);
+                CutoverEffect::ReportAbandoned { cluster, lag, cause } => {
+                    self.report_abandoned(&cluster, lag, cause);
                 }
             }
         }
@@ -420,7 +496,7 @@ impl CutoverDriver {
     ) {
         self.client.context.shared.stats.switches.increment();
         let (group, from) = (&route.group, &route.cluster.name);
-        if outcome == DrainOutcome::Drained {
+        if outcome == DrainOutcome::Drained || (matches!(outcome, DrainOutcome::Lost(_)) && lag == Some(0)) {
             info!(%group, %from, %to, "the old cluster is drained; switching to the new one");
         } else if returns {
             info!(%group, %from, %to, "leaving the cluster to drain another; the consumer returns afterwards");
@@ -430,9 +506,14 @@ impl CutoverDriver {
         }
     }
 
-    fn report_abandoned(&self, route: &GroupRoute, lag: Option<i64>, cause: AbandonCause) {
+    fn report_abandoned(&self, cluster: &ClusterName, lag: Option<i64>, cause: AbandonCause) {
+        let route = self.machine.route();
+        let group = &route.group;
+        let is_recorded = history_of(route).is_some_and(|(history, _)| history.latest_on(cluster).is_some());
+        if cause == AbandonCause::Shutdown && is_recorded {
+            return info!(%group, %cluster, records = lag, "the next start finishes this cluster first");
+        }
         self.client.count_abandoned(lag);
-        let (group, cluster) = (&route.group, &route.cluster.name);
         warn!(
             %group,
             %cluster,
@@ -461,7 +542,8 @@ impl CutoverDriver {
         for secondary in &self.closing {
             secondary.context.stop.request(deadline);
         }
-        let running = self.client.close(primary);
+        let replaying = self.replays.stop(&self.client, deadline);
+        let running = self.client.close(primary) + replaying();
         running + self.closing.into_iter().map(|secondary| secondary.join(deadline.end)).sum::<usize>()
     }
 }

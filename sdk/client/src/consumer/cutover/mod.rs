@@ -6,7 +6,10 @@
 //! - [`CutoverDriver`] runs the machine and the primary client in the subscription's poll loop.
 //! - [`ClientDriver`] opens, polls, replaces and closes one client on the cluster that it is given.
 //! - `secondary` runs the second client of a migration in its own poll loop.
-//! - `catch_up` reads the `missed_copies` of a standalone reader, before the machine runs.
+//! - `locate` finds a starting consumer's place in the topic's history, from the offsets that
+//!   `position_lookup` reads.
+//! - `catch_up` reads the former stays from there on, before the machine runs.
+//! - `replay` reads them again for a seek.
 //! - `probe` reads the group's offsets in the background, on connections that `early_connections` opens
 //!   before a cutover.
 //!
@@ -17,8 +20,10 @@ mod client;
 mod drain_lag;
 mod driver;
 mod early_connections;
-mod missed_copies;
+mod locate;
+mod position_lookup;
 mod probe;
+mod replay;
 mod route_feed;
 mod secondary;
 

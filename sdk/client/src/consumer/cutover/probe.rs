@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeSet,
     io,
+    ops::Range,
     sync::Arc,
     task::Waker,
     time::{Duration, Instant},
@@ -15,6 +16,7 @@ use zms_core::{
     metadata::ClusterSpec,
     routing::{
         cutover::{DrainCondition, GroupOffsets, OffsetsQuery, PartitionOffsets, same_cluster},
+        history::offset_of,
         route::GroupRoute,
     },
     text::escaped,
@@ -23,7 +25,7 @@ use zms_core::{
 use super::client::{ClientDriver, ClientState};
 use crate::{
     consumer::{options::mode::Mode, partition::assigned::AssignedPartitions},
-    engine::{ClusterAdmin, Engine, EngineError, admin_spec::admin_spec},
+    engine::{ClusterAdmin, Engine, EngineError, LogRange, admin_spec::admin_spec},
     util::background::BackgroundQuery,
 };
 
@@ -34,6 +36,11 @@ const LOG_END_INTERVAL: Duration = Duration::from_millis(500);
 const COMMITTED_INTERVAL: Duration = Duration::from_millis(10);
 /// The least time between a failure and the next reading.
 const RETRY_BACKOFF: Duration = Duration::from_millis(250);
+
+/// How long the offsets must be unchanged before the logs are checked for gaps, and the time until the next
+/// check.
+const GAP_CHECK_DELAY: Duration = Duration::from_secs(1);
+const GAP_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The offsets on each cluster of a query, or the reason why they cannot be read.
 type Reading = Result<Vec<GroupOffsets>, String>;
@@ -55,6 +62,8 @@ pub(super) struct GroupOffsetsProbe {
     pending: Option<PendingReading>,
     due: Instant,
     has_reading: bool,
+    /// The last offsets, and when to check whether any record follows them.
+    stalled: Option<(GroupOffsets, Instant)>,
 }
 
 impl GroupOffsetsProbe {
@@ -67,7 +76,20 @@ impl GroupOffsetsProbe {
     ) -> Self {
         let reads_logs = matches!(query.condition, DrainCondition::StableLogEnd { .. });
         let reader = OffsetsReader { reads_logs, ..OffsetsReader::new(client, route) };
-        Self { query, reader, connections, pending: None, due: Instant::now(), has_reading: false }
+        Self {
+            query,
+            reader,
+            connections,
+            pending: None,
+            due: Instant::now(),
+            has_reading: false,
+            stalled: None,
+        }
+    }
+
+    /// Reports no log end beyond `limit`.
+    pub(super) fn up_to(self, limit: Option<Vec<i64>>) -> Self {
+        Self { reader: OffsetsReader { limit, ..self.reader }, ..self }
     }
 
     /// Returns the next reading without blocking. The one after it begins only when this one has been taken.
@@ -93,6 +115,10 @@ impl GroupOffsetsProbe {
             let assigned = primary.assigned().filter(|_| same_cluster(cluster, &primary.route().cluster));
             self.reader.add_own_offsets(offsets, assigned);
         }
+        if let (true, Ok([offsets])) = (self.reader.reads_logs, reading.as_deref()) {
+            self.stalled.take_if(|(known, _)| known != offsets);
+            self.stalled.get_or_insert_with(|| (offsets.clone(), Instant::now() + GAP_CHECK_DELAY));
+        }
         Some(reading)
     }
 
@@ -102,7 +128,11 @@ impl GroupOffsetsProbe {
     }
 
     fn start(&mut self) -> io::Result<()> {
-        self.pending = Some(self.reader.start(self.connections.clone())?);
+        let mut reader = self.reader.clone();
+        if let Some((offsets, due)) = self.stalled.as_mut().filter(|(_, due)| Instant::now() >= *due) {
+            (reader.stalled, *due) = (offsets.clone(), Instant::now() + GAP_CHECK_INTERVAL);
+        }
+        self.pending = Some(reader.start(self.connections.clone())?);
         Ok(())
     }
 }
@@ -121,6 +151,10 @@ pub(super) struct OffsetsReader {
     is_manual_assign: bool,
     /// The only partitions that the consumer reads.
     partitions: Option<BTreeSet<i32>>,
+    /// The offsets beyond which the consumer does not read.
+    limit: Option<Vec<i64>>,
+    /// The offsets at which the consumer has stood still.
+    stalled: GroupOffsets,
 }
 
 impl OffsetsReader {
@@ -132,7 +166,17 @@ impl OffsetsReader {
         let (engine, route) = (Arc::clone(&client.engine), Arc::clone(route));
         let properties = client.options.properties.clone();
         let waker = client.context.shared.wakeup.waker();
-        Self { engine, route, properties, waker, reads_logs: true, is_manual_assign, partitions }
+        Self {
+            engine,
+            route,
+            properties,
+            waker,
+            reads_logs: true,
+            is_manual_assign,
+            partitions,
+            limit: None,
+            stalled: GroupOffsets::new(),
+        }
     }
 
     /// Omits the log ranges from the readings.
@@ -184,8 +228,7 @@ impl OffsetsReader {
             if count == 0 {
                 return Ok(offsets);
             }
-            let partitions = self.partitions.clone().unwrap_or_else(|| (0..count).collect());
-            offsets.extend(partitions.into_iter().map(|partition| (partition, PartitionOffsets::default())));
+            offsets.extend((0..count).map(|partition| (partition, PartitionOffsets::default())));
         }
         if !self.is_manual_assign {
             for commit in admin.committed(group, topic, REQUEST_TIMEOUT)? {
@@ -201,16 +244,47 @@ impl OffsetsReader {
         if self.reads_logs {
             // A partition without a leader leaves the log ends unknown, but the cluster has responded.
             for (partition, log) in (0..).zip(admin.log_ranges(topic, REQUEST_TIMEOUT).unwrap_or_default()) {
-                offsets.entry(partition).and_modify(|partition| partition.log = Some(log.low..log.high));
+                let log = self.wanted(partition, log);
+                offsets.entry(partition).and_modify(|partition| partition.log = Some(log));
             }
+            self.pass_gaps(admin, &mut offsets);
         }
         Ok(offsets)
+    }
+
+    /// Returns the part of a log that the consumer reads.
+    fn wanted(&self, partition: i32, log: LogRange) -> Range<i64> {
+        let end = match (&self.partitions, &self.limit) {
+            (Some(partitions), _) if !partitions.contains(&partition) => 0,
+            (_, Some(limit)) => offset_of(limit, partition).min(log.high),
+            _ => log.high,
+        };
+        log.low.min(end)..end
+    }
+
+    /// Compaction and transactions leave offsets without a record, which no commit may ever pass. If only
+    /// such offsets remain, each partition counts as committed up to its end.
+    fn pass_gaps(&self, admin: &dyn ClusterAdmin, offsets: &mut GroupOffsets) {
+        let is_gap = |(&partition, stalled): (&i32, &PartitionOffsets)| {
+            let log = offsets.get(&partition)?.log.clone()?;
+            let rest = stalled.next_offset()?.max(log.start)..log.end;
+            let has_records =
+                || admin.has_messages(&self.route.topic, (partition, rest.clone()), REQUEST_TIMEOUT);
+            Some(rest.is_empty() || !has_records().ok()?)
+        };
+        if self.stalled.len() == offsets.len() && self.stalled.iter().all(|it| is_gap(it) == Some(true)) {
+            for partition in offsets.values_mut() {
+                partition.committed = partition.committed.max(partition.log.as_ref().map(|log| log.end));
+            }
+        }
     }
 
     fn add_own_offsets(&self, offsets: &mut GroupOffsets, assigned: Option<&AssignedPartitions>) {
         let Some(assigned) = assigned.filter(|_| self.is_manual_assign) else { return };
         for (partition, offset) in assigned.positions() {
-            offsets.entry(partition).and_modify(|partition| partition.committed = Some(offset));
+            offsets
+                .entry(partition)
+                .and_modify(|partition| partition.committed = partition.committed.max(Some(offset)));
         }
     }
 }

@@ -113,6 +113,8 @@ pub(super) fn limit(
     partition: i32,
 ) -> Option<i64> {
     let index = usize::try_from(partition).ok()?;
-    let read_limit = assigned.read_limits.as_ref().map(|limits| limits.get(index).copied().unwrap_or(0));
-    barriers.limit(index).into_iter().chain(read_limit).min()
+    let read_limit =
+        assigned.read_limits.lock().as_ref().map(|limits| limits.get(index).copied().unwrap_or(0));
+    let replay = assigned.shared.replays.lock().contains_key(&partition).then_some(0);
+    barriers.limit(index).into_iter().chain(read_limit).chain(replay).min()
 }

@@ -31,6 +31,7 @@ use crate::{
         },
         partition::{
             assigned::AssignedPartitions, notifier::AssignmentNotifier, start_offset::StartOffsetPolicy,
+            stored_logs::StoredLogs,
         },
         worker::pool::Pool,
     },
@@ -57,7 +58,6 @@ pub(crate) struct Connecting {
     pub(crate) negotiation: Option<Box<Negotiation>>,
     /// The lookup that precedes the first choice.
     pub(crate) lookup: Option<GroupLookup>,
-    pub(crate) since: Instant,
     pub(crate) failures: u32,
     pub(crate) not_before: Instant,
 }
@@ -81,7 +81,6 @@ impl Connecting {
             pool: None,
             negotiation: None,
             lookup: None,
-            since: now,
             failures: 0,
             not_before: now,
         }
@@ -114,19 +113,26 @@ impl Connecting {
             topic: route.topic.clone(),
             retries_of: options.retries_of.as_ref().map(|route| route.borrow().group.clone()),
         });
+        let visit =
+            context.shared.visit.lock().clone().filter(|visit| visit.stay.cluster == route.cluster.name);
+        let inherited = self.inherited_offsets.clone().or_else(|| visit.as_ref()?.start.clone());
         let elsewhere = mode_options.has_offsets_only_elsewhere(&route.cluster.name);
         let arrival = self.target.arrival_offsets();
-        if elsewhere && !self.switched && arrival.is_empty() {
+        if elsewhere && !self.switched && inherited.is_none() && arrival.is_empty() {
             warn!(topic = %route.topic, cluster = %route.cluster.name,
                   "start_at has offsets only for other clusters, so the topic has switched clusters; starting at the earliest offset");
         }
         let consume_from = mode_options.consume_from.unwrap_or(route.consume_from);
-        let switched = self.switched || elsewhere || self.inherited_offsets.is_some();
-        let arrival = self.inherited_offsets.clone().unwrap_or(arrival);
-        let arrives_alone = self.switched && !self.resumes && matches!(mode, Mode::ManualAssign(_));
+        let switched = self.switched || elsewhere || inherited.is_some();
+        let arrival = inherited.unwrap_or(arrival);
+        let after_copy = match &visit {
+            _ if mode == Mode::Member => None,
+            Some(visit) => visit.start_after_copy(),
+            None => self.target.start_after_copy().filter(|_| self.switched && !self.resumes),
+        };
         let policy = StartOffsetPolicy {
             migration: self.target.placement.start.clone(),
-            after_copy: self.target.start_after_copy().filter(|_| arrives_alone),
+            after_copy,
             consume_from,
             arrival: switched.then_some(arrival),
             explicit: mode_options.start_at.get(route.cluster.name.as_str()).cloned().unwrap_or_default(),
@@ -150,7 +156,8 @@ impl Connecting {
             max_poll_interval(&spec.properties),
         );
         assigned.named_copy = TopicCopy::of_route(route);
-        assigned.has_stored_offsets = options.start_offsets.is_some();
+        *assigned.read_limits.get_mut() = visit.and_then(|visit| visit.stay.limit);
+        assigned.stored = options.start_offsets.is_some().then(|| StoredLogs::new(route, consume_from));
         assigned.notifier = AssignmentNotifier::new(options, &assigned.origin, &context.shared);
         assigned.attach(Arc::<SubscriptionContext>::downgrade(context));
         let assigned = Arc::new(assigned);

@@ -156,6 +156,9 @@ fn track(assignment: &PartitionEpoch, records: &mut Records, tags: Option<&Tags>
             }
             Delivered::Accepted => {
                 tracked.bytes += bytes;
+                if let Some(stored) = &mut progress.stored {
+                    stored.handled = offset + 1;
+                }
                 return true;
             }
             Delivered::AlreadyDone => tracked.already_done += 1,

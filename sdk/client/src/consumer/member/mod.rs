@@ -54,6 +54,7 @@ use super::{
         assigned::AssignedPartitions,
         commit::{CommitScheduler, commit_timed_out},
         offset_reset::{detect_recreated_topic, report_gaps},
+        replay::Replay,
         timer::{ErrorStreak, Timer},
     },
     status::inspection::PauseReason,
@@ -257,7 +258,7 @@ impl Member {
             self.stored_offsets.as_mut().filter(|_| directive.hold != Some(PauseReason::Leaving))
             && stored.poll(&self.assigned, &*self.client)
         {
-            self.commits.not_later_than(Instant::now());
+            self.commit_again();
         }
         self.regulate(directive);
         self.pool.submit_resumed();
@@ -406,14 +407,20 @@ impl Member {
         (self.client, self.pool)
     }
 
+    /// Commits all offsets soon, because their metadata has changed.
+    pub(crate) fn commit_again(&mut self) {
+        self.commits.refresh();
+        self.commits.not_later_than(Instant::now());
+    }
+
     /// Returns the client's interface for seeks, commits and offset lookups.
     pub(crate) fn control(&self) -> &dyn ConsumerControl {
         &*self.client
     }
 
     /// Executes a seek and sends the result to its caller.
-    pub(crate) fn seek(&mut self, request: SeekRequest, directive: PollDirective) {
-        if seek::execute(&self.assigned, self.control(), request) {
+    pub(crate) fn seek(&mut self, request: SeekRequest, replay: Option<Replay>, directive: PollDirective) {
+        if seek::execute(&self.assigned, self.control(), request, replay) {
             self.regulate(directive);
             self.commits.not_later_than(Instant::now());
         }

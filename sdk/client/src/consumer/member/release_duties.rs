@@ -34,7 +34,7 @@ impl PollLoop for SubscriptionContext {
         while let Some(request) = self.seeks.next() {
             // A request that is dropped tells its caller that the subscription is closed.
             if self.stop.deadline().is_none() {
-                seek::execute(assigned, control, request);
+                seek::execute(assigned, control, request, None);
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::{
     consumer::{
         control::seek_queue::{SeekError, SeekRequest, SeekTo},
         handler::{delivery::Origin, log_id::TopicCopy},
-        partition::{assigned::AssignedPartitions, log_ranges::log_ranges, timer::Timer},
+        partition::{assigned::AssignedPartitions, log_ranges::log_ranges, replay::Replay, timer::Timer},
     },
     engine::{ConsumerControl, EngineError, FailureKind, LogRange, Start},
 };
@@ -20,12 +20,13 @@ pub(super) fn execute(
     assigned: &AssignedPartitions,
     control: &dyn ConsumerControl,
     request: SeekRequest,
+    replay: Option<Replay>,
 ) -> bool {
     if request.cluster != assigned.origin.cluster {
         request.reject(&assigned.origin.group);
         return false;
     }
-    let result = restart_partition(assigned, control, &request);
+    let result = restart_partition(assigned, control, &request, replay);
     let has_succeeded = result.is_ok();
     // The caller may have dropped its future.
     let _ = request.answer.send(result);
@@ -37,6 +38,7 @@ fn restart_partition(
     assigned: &AssignedPartitions,
     control: &dyn ConsumerControl,
     &SeekRequest { partition, to, is_from_callback, .. }: &SeekRequest,
+    replay: Option<Replay>,
 ) -> Result<i64, SeekError> {
     let Origin { group, cluster, topic, .. } = &*assigned.origin;
     let not_held = || SeekError::NotHeld { group: group.clone(), partition };
@@ -47,6 +49,7 @@ fn restart_partition(
         identify(assigned, control, partition).and_then(|()| resolve(control, partition, to)).map_err(
             |error| SeekError::NoAnswer { group: group.clone(), partition, reason: error.to_string() },
         )?;
+    let offset = offset.max(replay.as_ref().map_or(0, |replay| replay.floor));
     let has_rival =
         |copy: TopicCopy| assigned.shared.calls.any_of_other_log(partition, &copy.log_id(partition));
     if !is_from_callback && assigned.copy().is_some_and(has_rival) {
@@ -55,6 +58,10 @@ fn restart_partition(
     if !assigned.restart(partition, offset) {
         return Err(not_held());
     }
+    let mut replays = assigned.shared.replays.lock();
+    replays.remove(&partition);
+    replays.extend(replay.map(|replay| (partition, replay)));
+    drop(replays);
     info!(%group, %cluster, %topic, partition, offset, "seeking to the requested offset");
     Ok(offset)
 }

@@ -37,7 +37,7 @@ pub(crate) struct LookupClientFactory {
 }
 
 impl LookupClientFactory {
-    fn open(&self) -> Result<ManualAssignConsumer, EngineError> {
+    pub(crate) fn open(&self) -> Result<ManualAssignConsumer, EngineError> {
         let no_partitions = Some(BTreeSet::new());
         ManualAssignConsumer::open(
             &*self.engine,

@@ -127,12 +127,13 @@ fn start_all(
     asked: &AssignmentChange,
     offsets: &HashMap<String, i64>,
 ) -> Option<(Vec<i32>, String)> {
+    let stored = assigned.stored.as_ref()?;
     let logs = || asked.partitions.iter().copied().zip(&asked.log_ids);
+    let position = |partition, id: &String| stored.position(partition, offsets.get(id).copied());
     // Usually the group has committed the same offset, and no request is needed.
-    let differs = |(partition, id): &(i32, &String)| {
-        offsets
-            .get(*id)
-            .is_some_and(|offset| assigned.states().get(partition).and_then(group_offset) != Some(*offset))
+    let differs = |&(partition, id): &(i32, &String)| {
+        position(partition, id)
+            .is_some_and(|offset| assigned.states().get(&partition).and_then(group_offset) != Some(offset))
     };
     let moving: Vec<i32> = logs().filter(differs).map(|(partition, _)| partition).collect();
     let (ranges, failure) = if moving.is_empty() {
@@ -146,20 +147,20 @@ fn start_all(
     let mut states = assigned.states();
     for (partition, id) in logs() {
         let Some(state) = states.get_mut(&partition).filter(|state| awaits_offset(state)) else { continue };
-        let Some(&offset) = offsets.get(id).filter(|_| moving.contains(&partition)) else {
-            let is_stored = offsets.contains_key(id);
+        let has_row = offsets.contains_key(id);
+        let Some(offset) = position(partition, id).filter(|_| moving.contains(&partition)) else {
             let group = state
                 .withheld
                 .take()
-                .map(|it| if is_stored { StartOffset::uncommitted(it.offset) } else { it });
-            start(assigned, partition, state, group);
+                .map(|it| if has_row { StartOffset::uncommitted(it.offset) } else { it });
+            start(assigned, (partition, has_row), state, group);
             continue;
         };
         match check(partition, offset, ranges.get(&partition), &mut state.max_stored_offset) {
             Ok(stored) => {
                 let Origin { group, cluster, topic, .. } = &*assigned.origin;
                 info!(%group, %cluster, %topic, partition, offset, committed = group_offset(state), "starting at the stored offset");
-                start(assigned, partition, state, Some(stored));
+                start(assigned, (partition, has_row), state, Some(stored));
             }
             Err(reason) => {
                 refused.insert(partition, format!("the offset {offset} of log {id} {reason}"));
@@ -201,12 +202,18 @@ fn check(
 /// Lets a partition run, from `start` or else from where it is.
 fn start(
     assigned: &AssignedPartitions,
-    partition: i32,
+    (partition, has_row): (i32, bool),
     state: &mut PartitionState,
     start: Option<StartOffset>,
 ) {
     (state.notification, state.withheld, state.max_stored_offset) = (Notification::Done, None, None);
-    let Some(start) = start else { return };
+    let offset = start.as_ref().map(|start| start.offset).or_else(|| group_offset(state));
+    let progress =
+        assigned.stored.as_ref().zip(offset).map(|(it, offset)| it.begin(partition, offset, has_row));
+    let Some(start) = start else {
+        state.assignment.iter().for_each(|epoch| epoch.progress().stored = progress);
+        return;
+    };
     report_starts(assigned, [(&partition, &start)]);
     if let Some(old) = state.assignment.replace(assigned.open(partition, start)) {
         old.close();

@@ -39,14 +39,6 @@ impl InMemoryOffsetStore {
         self.offsets.lock().extend(offsets.into_iter().map(|offset| (offset.partition, offset)));
     }
 
-    /// Gives each partition without an offset the one at its index.
-    pub(crate) fn fill(&self, offsets: &[i64]) {
-        let mut stored = self.offsets.lock();
-        for (partition, &offset) in (0..).zip(offsets) {
-            stored.entry(partition).or_insert(CommittedOffset { partition, offset, metadata: String::new() });
-        }
-    }
-
     /// Forgets the offsets of logs that have been replaced. What the engine says of a group's commits does
     /// not apply to this store.
     fn follow(&self, logs: &mut BTreeMap<i32, ListedLog>) {

@@ -16,11 +16,14 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 use tracing::warn;
-use zms_core::consumer::{
-    backpressure::Backpressure,
-    commit_metadata::{StartTag, TopicId},
-    start_offset::{StartOffset, StartRule},
-    tracker::{Epoch, Tracker},
+use zms_core::{
+    consumer::{
+        backpressure::Backpressure,
+        commit_metadata::{StartTag, TopicId},
+        start_offset::{StartOffset, StartRule},
+        tracker::{Epoch, Tracker},
+    },
+    routing::history::Visit,
 };
 
 use super::{
@@ -31,8 +34,10 @@ use super::{
     offset_reset::report_starts,
     pauses::Pauses,
     release::PollLoop,
+    replay::Replay,
     standstill::Standstill,
     start_offset::{StartOffsetPolicy, start_offsets},
+    stored_logs::StoredLogs,
 };
 use crate::{
     consumer::{
@@ -56,6 +61,9 @@ use crate::{
 /// How long an assignment waits for start offsets. Lookups that take longer continue in the background.
 const START_LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The epoch numbers that a replay reserves, which are more than it can use.
+const REPLAY_EPOCHS: u64 = 1 << 32;
+
 /// State that all clients of a subscription share.
 pub(crate) struct SubscriptionShared {
     pub(crate) stats: Arc<Stats>,
@@ -68,8 +76,10 @@ pub(crate) struct SubscriptionShared {
     pub(crate) pauses: Arc<Pauses>,
     /// For offsets that are not committed to the broker.
     pub(crate) offset_stores: OffsetStores,
-    /// The offsets at which the next clients stop, while a standalone reader reads a copy that it has missed.
-    pub(crate) read_limits: Mutex<Option<Vec<i64>>>,
+    /// Where the next clients on its cluster start and stop, if the consumer has had to catch up.
+    pub(crate) visit: Mutex<Option<Visit>>,
+    /// The partitions that wait while a seek reads their records on former clusters.
+    pub(crate) replays: Mutex<BTreeMap<i32, Replay>>,
     pub(crate) tags: Option<Tags>,
     /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
@@ -94,12 +104,29 @@ impl SubscriptionShared {
             marks_commits: false,
             pauses: Arc::default(),
             offset_stores,
-            read_limits: Mutex::default(),
+            visit: Mutex::default(),
+            replays: Mutex::default(),
             tags,
             began: Instant::now(),
             history: AssignmentHistory::default(),
             calls: Arc::default(),
             wakeup: Arc::default(),
+        }
+    }
+
+    /// Creates the state of a replay, which has its own offsets and shares the counters and limits.
+    pub(crate) fn for_replay(&self) -> Self {
+        Self {
+            stats: Arc::clone(&self.stats),
+            gauge: Arc::clone(&self.gauge),
+            prefetch: Arc::clone(&self.prefetch),
+            // The workers tell their calls apart by these numbers.
+            epochs: AtomicU64::new(self.epochs.fetch_add(REPLAY_EPOCHS, Relaxed)),
+            pauses: Arc::clone(&self.pauses),
+            began: self.began,
+            calls: Arc::clone(&self.calls),
+            wakeup: Arc::clone(&self.wakeup),
+            ..Self::new(self.drain_limit, OffsetStores::default(), self.tags.clone())
         }
     }
 
@@ -122,10 +149,10 @@ pub(crate) struct AssignedPartitions {
     copy: Mutex<Option<TopicCopy>>,
     /// `None` without an assignment callback.
     pub(crate) notifier: Option<AssignmentNotifier>,
-    /// See [`SubscriptionShared::read_limits`].
-    pub(crate) read_limits: Option<Vec<i64>>,
-    /// Whether the application supplies start offsets.
-    pub(crate) has_stored_offsets: bool,
+    /// The offsets at which the client stops, because the later records belong to a later stay of the topic.
+    pub(crate) read_limits: Mutex<Option<Vec<i64>>>,
+    /// Set if the application supplies start offsets.
+    pub(crate) stored: Option<StoredLogs>,
     /// Why partitions are waiting for those offsets, if the callback has failed or is stuck.
     pub(crate) stored_offsets_problem: Mutex<Option<Cause>>,
     /// Set while partitions of the topic have no owner in the group, or while that cannot be checked.
@@ -233,9 +260,8 @@ impl AssignedPartitions {
         let committer = OffsetCommitter::new(Arc::clone(&shared.stats), shared.marks_commits);
         // The registry may set a shorter poll interval than the application's options assume.
         let drain_limit = drain_limit(shared.drain_limit, max_poll_interval);
-        let read_limits = shared.read_limits.lock().clone();
         Self {
-            read_limits,
+            read_limits: Mutex::default(),
             named_copy: TopicCopy::named(&origin.cluster, &origin.topic, 0),
             copy: Mutex::default(),
             origin,
@@ -243,7 +269,7 @@ impl AssignedPartitions {
             committer,
             recreated_topic_id: OnceLock::new(),
             notifier: None,
-            has_stored_offsets: false,
+            stored: None,
             stored_offsets_problem: Mutex::default(),
             assignment_problem: Mutex::default(),
             fence_problem: Mutex::default(),
@@ -407,7 +433,7 @@ impl AssignedPartitions {
 
     /// Takes out the starts that follow from neither a commit nor a migration, if the application may know better.
     fn withhold(&self, starts: &mut BTreeMap<i32, StartOffset>) -> BTreeMap<i32, StartOffset> {
-        if !self.has_stored_offsets || self.policy().migration.is_some() {
+        if self.stored.is_none() || self.policy().migration.is_some() {
             return BTreeMap::new();
         }
         let (withheld, committed) =
@@ -470,6 +496,7 @@ impl AssignedPartitions {
 
     pub(crate) fn open(&self, partition: i32, start: StartOffset) -> Arc<PartitionEpoch> {
         let epoch = Epoch(self.shared.epochs.fetch_add(1, Relaxed));
+        let stored = self.stored.as_ref().and_then(|stored| stored.progress_at(partition, start.offset));
         let mut tracker = Tracker::new(epoch, start.offset, start.committed);
         tracker.resume(start.done);
         if let Some(tag) = start.tag {
@@ -479,6 +506,7 @@ impl AssignedPartitions {
         let log_id = self.copy().as_ref().unwrap_or(&self.named_copy).log_id(partition);
         let mut epoch = PartitionEpoch::new(origin, partition, &log_id, gauge, tracker);
         epoch.owned_until = self.owned_until.lock().get(&partition).cloned().flatten();
+        epoch.progress().stored = stored;
         Arc::new(epoch)
     }
 

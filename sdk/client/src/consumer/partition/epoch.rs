@@ -13,6 +13,7 @@ use std::{
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use zms_core::{
+    consumer::commit_metadata::StoredProgress,
     consumer::{
         backpressure::Load,
         tracker::{Completed, Epoch, Tracker},
@@ -42,7 +43,7 @@ const OWNERSHIP_RECHECK: Duration = Duration::from_millis(200);
 pub(crate) struct PartitionEpoch {
     pub(crate) origin: Arc<Origin>,
     pub(crate) partition: i32,
-    log_id: Arc<str>,
+    pub(super) log_id: Arc<str>,
     pub(crate) epoch: Epoch,
     /// `None` if the partition cannot be taken from the member.
     pub(crate) owned_until: Option<Arc<OwnershipDeadline>>,
@@ -80,6 +81,8 @@ pub(crate) struct Progress {
     pub(crate) blocked: BTreeSet<i64>,
     /// The latest retry time of the messages that failed in a stream.
     pub(crate) retry_at: Option<Instant>,
+    /// Set once a service that supplies its start offsets has begun this log.
+    pub(crate) stored: Option<StoredProgress>,
     /// The position at which the poll loop wants to be woken.
     awaited: Option<(i64, Waker)>,
 }
@@ -115,6 +118,7 @@ impl PartitionEpoch {
                 failed_batch: None,
                 blocked: BTreeSet::new(),
                 retry_at: None,
+                stored: None,
                 awaited: None,
             }),
             runs,

@@ -9,8 +9,10 @@ pub(crate) mod notifier;
 pub(crate) mod offset_reset;
 pub(crate) mod pauses;
 pub(crate) mod release;
+pub(crate) mod replay;
 pub(crate) mod standstill;
 pub(crate) mod start_offset;
+pub(crate) mod stored_logs;
 #[cfg(test)]
 pub(crate) mod test_client;
 pub(crate) mod timer;

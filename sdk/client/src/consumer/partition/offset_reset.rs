@@ -107,7 +107,7 @@ pub(crate) fn rewind(
     // The seek also clears the client's own position, which never decreases by itself.
     (state.fresh, state.seek) = (true, true);
     // A handler that compares offsets with its stored one would discard the records that replace the lost ones.
-    if assigned.has_stored_offsets {
+    if assigned.stored.is_some() {
         (state.notification, state.max_stored_offset) = (Notification::AwaitsOffset, Some(refetched));
     }
     assigned.request_purge();

@@ -102,6 +102,11 @@ fn look_up(
     };
     let commits: BTreeMap<i32, &CommittedOffset> =
         commits.iter().map(|commit| (commit.partition, commit)).collect();
+    if let Some((stored, copy)) = assigned.stored.as_ref().zip(assigned.copy()) {
+        for &partition in partitions {
+            stored.read(partition, commits.get(&partition).copied(), &copy.log_id(partition));
+        }
+    }
     let (logs, failure) = log_ranges(control, partitions, remaining());
     assigned.store_error(failure);
     let logs = logs.into_iter().filter(|(partition, _)| identified.contains_key(partition));

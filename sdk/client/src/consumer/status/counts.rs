@@ -116,7 +116,7 @@ counters! {
     rebuilds,
     /// Switches to another cluster.
     switches,
-    /// Switches that left unhandled messages on the old cluster.
+    /// Former clusters that were left with unhandled messages.
     forced_switches,
 }
 

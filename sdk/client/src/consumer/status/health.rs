@@ -79,13 +79,14 @@ pub enum Cause {
         /// The topic, and the remedy.
         reason: String,
     },
-    /// The subscription's client on the other cluster of a migration is failing. Messages are still handled, but the
-    /// migration waits.
+    /// The subscription's client on the other cluster of a migration is failing, and the migration waits. Or
+    /// the subscription must finish a former cluster of its topic first, and that cluster does not respond or
+    /// the group makes no progress there.
     Move {
         /// The other cluster.
         #[serde(serialize_with = "serialize::text")]
         cluster: ClusterName,
-        /// The error of the client on that cluster.
+        /// The problem on that cluster.
         reason: String,
     },
     /// The subscription has no assignment, because its client is being recreated or the group is rebalancing.

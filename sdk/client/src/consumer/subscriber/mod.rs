@@ -277,16 +277,16 @@ impl Subscriber {
         self
     }
 
-    /// Sets how long, after a manual switch, the group may make no progress on the old cluster. This member then
-    /// switches anyway and leaves the remaining messages unhandled. Default: 60 s.
+    /// Sets how long the group may make no progress on a former cluster of its topic before the subscription
+    /// is degraded. It keeps waiting for that cluster. Default: 60 s.
     #[must_use]
     pub fn switch_limit(mut self, limit: Duration) -> Self {
         self.options.drain_timeouts.stalled = bounded(limit);
         self
     }
 
-    /// Sets how long, after a manual switch, the old cluster may be unreachable before this member switches anyway.
-    /// Default: 10 s.
+    /// Sets how long a former cluster that the subscription must finish may be unreachable before the
+    /// subscription is degraded. It keeps waiting for that cluster. Default: 10 s.
     #[must_use]
     pub fn unreachable_limit(mut self, limit: Duration) -> Self {
         self.options.drain_timeouts.unreachable = bounded(limit);

@@ -113,7 +113,7 @@ async fn only_nodes_whose_order_does_not_matter_are_read_together() {
     let router = client.router(config());
     let mut lease = router.group(&group("g")).await.unwrap();
     // The number of reads that have begun while one does not return.
-    let stages = [(RECORD, 1), ("/zms/migration/t/offsets", 4), ("/zms/consumergroup/g", 7)];
+    let stages = [(RECORD, 1), ("/zms/migration/t/offsets", 5), ("/zms/consumergroup/g", 8)];
     for (round, (stalled, begun)) in (1..).zip(stages) {
         lease.routes.mark_unchanged();
         client.forget_calls();
@@ -143,6 +143,7 @@ async fn a_group_reads_its_migration_nodes_before_its_own() {
         "watch /zms/migration/t/offsets",
         "watch /zms/migration/t/history",
         "watch /zms/migration/t/g-g",
+        "watch /zms/migration/t/r-g",
         "watch /zms/consumergroup/g",
         "watch /zms/cluster/a",
         "watch /zms/cluster/b",

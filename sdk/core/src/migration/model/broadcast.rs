@@ -95,7 +95,7 @@ impl ClientProgress for Progress {
 
 impl Member {
     fn start(step: usize) -> Self {
-        let mut machine = ConsumerCutover::new(route(step), Membership::Broadcast, TIMEOUTS, &[]);
+        let mut machine = ConsumerCutover::new(route(step), Membership::Broadcast, TIMEOUTS, None);
         machine.handle_connection(true);
         Self { primary: machine.primary().clone(), secondary: None, machine }
     }
@@ -169,14 +169,11 @@ fn route(step: usize) -> Arc<GroupRoute> {
     };
     let entry = GroupMeta::new("/zms/consumergroup/g", Format::Json, topic_name(), cluster(on));
     let migration = ActiveMigration {
-        record: Versioned::new(record, 0),
         marks: Some(CutoverOffsets { id: ID.to_owned(), drain_to, ..CutoverOffsets::default() }),
-        history: None,
         part: Some(Versioned::new(part, 0)),
         node: Some(Versioned::new(entry, 0)),
-        position: None,
-        removed: Vec::new(),
         specs: [A, B].map(cluster_spec).into(),
+        ..ActiveMigration::new(Versioned::new(record, 0))
     };
     Arc::new(GroupRoute {
         group: group_name(),

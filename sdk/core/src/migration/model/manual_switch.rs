@@ -72,13 +72,13 @@ fn a_reverted_switch_loses_nothing() {
 
 #[test]
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
-fn a_dead_cluster_is_left_after_the_timeout() {
+fn a_dead_cluster_is_left_once_it_is_given_up() {
     holds("dead", Scenario { producers: 0, down: true, for_good: true, ..switching(1) });
 }
 
 #[test]
 #[cfg_attr(not(models), ignore = "slow: ./dev test models")]
-fn a_log_that_ends_in_a_gap_is_left_after_the_timeout() {
+fn a_log_that_ends_in_a_gap_is_drained() {
     holds("gap", Scenario { gap: true, messages: 1, ..switching(1) });
 }
 

@@ -21,6 +21,7 @@ use crate::{
             ClientProgress, ClientTarget, ConsumerCutover, CutoverEffect, CutoverStatus, DrainCondition,
             DrainTimeouts, GroupOffsets, OffsetsQuery, PartitionOffsets,
         },
+        history::Loss,
         resolve::group_target,
         route::{GroupRoute, Source},
     },
@@ -145,8 +146,8 @@ pub(super) enum Event {
     Probes(usize),
     /// Passes an earlier reading to the machine.
     ReceivesOffsets,
-    /// Waits for one of the machine's queries until the drain times out.
-    TimesOut(usize),
+    /// An operator gives up the dead cluster of one of the machine's queries.
+    GivesUp(usize),
     /// Finds that its group has passed the first barrier on this cluster.
     PassesBarrier(usize),
     /// Finds the partitions that were added on this cluster.
@@ -191,18 +192,13 @@ impl Scenario {
         let member = &state.members[who];
         for (number, query) in state.queries(who).iter().enumerate() {
             let at = index(&query.clusters[0].name);
-            let broker = &state.brokers[at];
             let is_manual = matches!(query.condition, DrainCondition::StableLogEnd { .. });
             let is_dead = is_manual && state.down && at == A;
             if !is_dead && member.reading.is_none() {
                 may(Event::Probes(number));
             }
-            // A timeout abandons records by design, so it is modelled only where the group cannot make progress.
-            let next = |partition: usize| broker.committed()[partition].unwrap_or(0);
-            let has_records = (0..broker.logs.len()).any(|it| broker.remains(it, next(it), i64::MAX));
-            let has_lag = broker.ends().iter().enumerate().any(|(it, end)| next(it) < *end);
-            if is_dead || (is_manual && has_lag && !has_records) {
-                may(Event::TimesOut(number));
+            if is_dead {
+                may(Event::GivesUp(number));
             }
         }
         if member.reading.is_some() {
@@ -296,13 +292,9 @@ impl Scenario {
                 }
             }
             Event::ReceivesOffsets => self.receive_offsets(state, who),
-            Event::TimesOut(number) => {
+            Event::GivesUp(number) => {
                 let query = state.queries(who).swap_remove(*number);
-                let is_dead = state.down && index(&query.clusters[0].name) == A;
-                let offsets = (!is_dead).then(|| state.group_offsets(&query));
-                for now in [NOW, TIMEOUT] {
-                    state.members[who].machine().handle_offsets(now, &query, offsets.as_deref());
-                }
+                state.members[who].machine().give_up(&query.clusters[0].name, Loss::GivenUp);
                 self.run_machine(state, who);
             }
             Event::PassesBarrier(at) => {
@@ -384,14 +376,11 @@ impl Scenario {
             consumer: BTreeMap::new(),
             moving: record.map(|record| {
                 Arc::new(ActiveMigration {
-                    record: Versioned::clone(&record),
                     marks: offsets.map(|offsets| offsets.value.clone()),
-                    history: None,
                     part: part.as_deref().cloned(),
                     node: Some(Versioned::clone(&node)),
-                    position: None,
-                    removed: Vec::new(),
                     specs: [A, B].map(cluster_spec).into(),
+                    ..ActiveMigration::new(Versioned::clone(&record))
                 })
             }),
             session: Some(member.session),
@@ -403,7 +392,7 @@ impl Scenario {
         } else {
             let timeouts = DrainTimeouts { stalled: TIMEOUT, unreachable: TIMEOUT };
             let cutover =
-                member.cutover.insert(ConsumerCutover::new(route, Membership::Shared, timeouts, &[]));
+                member.cutover.insert(ConsumerCutover::new(route, Membership::Shared, timeouts, None));
             let primary = cutover.primary().clone();
             self.open_primary(state, who, primary);
         }
@@ -673,13 +662,20 @@ impl State {
     }
 
     fn group_offsets(&self, query: &OffsetsQuery) -> Vec<GroupOffsets> {
+        let is_manual = matches!(query.condition, DrainCondition::StableLogEnd { .. });
         let read = |broker: &Broker| {
-            let partitions = broker.commits.iter().zip(broker.ends()).map(|(commit, end)| PartitionOffsets {
-                committed: commit.as_ref().map(|(offset, _)| *offset),
-                tag: commit.as_ref().and_then(|(_, tag)| tag.clone()),
-                log: Some(0..end),
-            });
-            (0..).zip(partitions).collect()
+            let offsets = |(partition, end): (usize, i64)| {
+                let commit = &broker.commits[partition];
+                let committed = commit.as_ref().map(|(offset, _)| *offset);
+                // The SDK's probe passes over the last offsets of a log if they have no record.
+                let is_gap = is_manual && !broker.remains(partition, committed.unwrap_or(0), i64::MAX);
+                PartitionOffsets {
+                    committed: if is_gap { committed.max(Some(end)) } else { committed },
+                    tag: commit.as_ref().and_then(|(_, tag)| tag.clone()),
+                    log: Some(0..end),
+                }
+            };
+            (0..).zip(broker.ends().into_iter().enumerate().map(offsets)).collect()
         };
         query.clusters.iter().map(|spec| read(&self.brokers[index(&spec.name)])).collect()
     }

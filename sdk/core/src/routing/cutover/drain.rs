@@ -6,6 +6,7 @@ use crate::{
     consumer::commit_metadata::StartTag,
     metadata::ClusterSpec,
     migration::{Safeguard, Watch, without},
+    routing::history::Loss,
 };
 
 /// The condition for a consumer to leave a cluster.
@@ -16,8 +17,8 @@ use crate::{
 pub enum DrainCondition {
     /// In a migration, the group has committed the cutover offsets on the source and the start offsets on the target.
     CutoverOffsets(Watch),
-    /// In a manual switch, the group has no lag and the log end offsets have not changed between two readings, or one of
-    /// the [`DrainTimeouts`] has expired.
+    /// On any other former cluster, the group has no lag and the log end offsets have not changed between two
+    /// readings.
     StableLogEnd {
         /// Identifies the drain. Offsets that were read for an earlier one are ignored.
         epoch: u32,
@@ -58,43 +59,59 @@ impl PartitionOffsets {
     }
 }
 
-/// How long a manual switch waits for the old cluster.
+/// How long a drain waits before it reports a [`DrainObstacle`]. No timeout ends the wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct DrainTimeouts {
-    /// The longest time without progress of the group.
+    /// The time without progress of the group.
     pub stalled: Duration,
-    /// The longest time without a response from the cluster.
+    /// The time without a response from the cluster.
     pub unreachable: Duration,
 }
 
-/// Why the drain of a manual switch has ended.
+/// Why a drain has ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum DrainOutcome {
     /// The group has consumed every record.
     Drained,
     /// The group has consumed the records that existed when the drain began, but producers keep sending.
     CaughtUp,
+    /// The remaining records can no longer be read.
+    Lost(Loss),
+}
+
+impl fmt::Display for DrainOutcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Drained => f.write_str("all its records are consumed"),
+            Self::CaughtUp => f.write_str("producers still send to it"),
+            Self::Lost(loss) => loss.fmt(f),
+        }
+    }
+}
+
+/// Why a drain does not advance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub enum DrainObstacle {
     /// The group makes no progress.
     Stalled,
     /// The cluster does not respond.
     Unreachable,
 }
 
-impl fmt::Display for DrainOutcome {
+impl fmt::Display for DrainObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Drained => "all its records are consumed",
-            Self::CaughtUp => "producers still send to it",
-            Self::Stalled => "the group made no progress there",
-            Self::Unreachable => "it is unreachable",
+            Self::Stalled => "the group makes no progress there",
+            Self::Unreachable => "it does not respond",
         })
     }
 }
 
 /// Evaluates [`DrainCondition::StableLogEnd`] for one cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub(super) struct DrainMonitor {
-    pub(super) query: OffsetsQuery,
+pub struct DrainMonitor {
+    /// The readings that the monitor needs.
+    pub query: OffsetsQuery,
     timeouts: DrainTimeouts,
     /// The log end offsets of the previous reading, if it had all of them.
     last_ends: Option<BTreeMap<i32, i64>>,
@@ -107,15 +124,13 @@ pub(super) struct DrainMonitor {
     lag: Option<i64>,
     progress_at: Duration,
     response_at: Duration,
+    /// Whether the previous reading found no topic. One answer may come from a broker with stale metadata.
+    was_missing: bool,
 }
 
 impl DrainMonitor {
-    pub(super) fn new(
-        now: Duration,
-        cluster: &Arc<ClusterSpec>,
-        epoch: u32,
-        timeouts: DrainTimeouts,
-    ) -> Self {
+    /// Starts to watch `cluster`.
+    pub fn new(now: Duration, cluster: &Arc<ClusterSpec>, epoch: u32, timeouts: DrainTimeouts) -> Self {
         let condition = DrainCondition::StableLogEnd { epoch };
         Self {
             query: OffsetsQuery { condition, clusters: vec![Arc::clone(cluster)] },
@@ -127,17 +142,19 @@ impl DrainMonitor {
             lag: None,
             progress_at: now,
             response_at: now,
+            was_missing: false,
         }
     }
 
     /// Records a reading, or `None` for a failed one. Returns the outcome if the drain is over.
-    pub(super) fn observe(&mut self, now: Duration, offsets: Option<&GroupOffsets>) -> Option<DrainOutcome> {
+    pub fn observe(&mut self, now: Duration, offsets: Option<&GroupOffsets>) -> Option<DrainOutcome> {
         let previous_ends = self.last_ends.take();
-        let Some(offsets) = offsets else {
-            return (now.saturating_sub(self.response_at) >= self.timeouts.unreachable)
-                .then_some(DrainOutcome::Unreachable);
-        };
+        let offsets = offsets?;
         self.response_at = now;
+        let was_missing = std::mem::replace(&mut self.was_missing, offsets.is_empty());
+        if offsets.is_empty() {
+            return was_missing.then_some(DrainOutcome::Lost(Loss::Deleted));
+        }
         let progress = offsets.values().filter_map(PartitionOffsets::next_offset).sum();
         if progress > self.progress {
             (self.progress, self.progress_at) = (progress, now);
@@ -156,27 +173,36 @@ impl DrainMonitor {
                 return Some(DrainOutcome::Drained);
             }
         }
-        (now.saturating_sub(self.progress_at) >= self.timeouts.stalled).then_some(DrainOutcome::Stalled)
+        None
+    }
+
+    /// Returns what has kept the drain from advancing for its timeout.
+    pub fn obstacle(&self, now: Duration) -> Option<DrainObstacle> {
+        if now.saturating_sub(self.response_at) >= self.timeouts.unreachable {
+            return Some(DrainObstacle::Unreachable);
+        }
+        (now.saturating_sub(self.progress_at) >= self.timeouts.stalled).then_some(DrainObstacle::Stalled)
     }
 
     /// Ends the drain of a log that may never stop growing, `grace` after the group has consumed its initial backlog.
-    pub(super) fn caught_up(&self, now: Duration, grace: Duration) -> Option<DrainOutcome> {
+    pub fn caught_up(&self, now: Duration, grace: Duration) -> Option<DrainOutcome> {
         (now >= self.caught_up_at? + grace).then_some(DrainOutcome::CaughtUp)
     }
 
     /// Returns the group's lag at the last successful reading, if known.
-    pub(super) fn lag(&self) -> Option<i64> {
+    pub fn lag(&self) -> Option<i64> {
         self.lag
     }
 
-    pub(super) fn reset_timeouts(&mut self, now: Duration) {
-        (self.progress_at, self.response_at) = (now, now);
+    /// Notes that the consumer is told not to consume, so that it cannot be expected to make progress.
+    pub fn excuse(&mut self, now: Duration) {
+        self.progress_at = now;
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::{DrainOutcome::*, *};
+    use super::{DrainObstacle::*, DrainOutcome::*, *};
     use crate::routing::cutover::target::tests::route;
 
     struct Fixture {
@@ -207,6 +233,10 @@ mod tests {
             self.monitor.observe(self.now, Some(&(0..).zip(offsets).collect()))
         }
 
+        fn obstacle(&self) -> Option<DrainObstacle> {
+            self.monitor.obstacle(self.now)
+        }
+
         fn fail_after(&mut self, seconds: u64) -> Option<DrainOutcome> {
             self.now += Duration::from_secs(seconds);
             self.monitor.observe(self.now, None)
@@ -231,41 +261,41 @@ mod tests {
     }
 
     #[test]
-    fn does_not_time_out_while_the_group_makes_progress() {
+    fn a_group_without_progress_is_reported_and_keeps_waiting() {
         let mut drain = Fixture::new();
         for offset in 0..100 {
-            assert_eq!(drain.read_after(50, &[1000], &[Some(offset)]), None);
+            assert_eq!((drain.read_after(50, &[1000], &[Some(offset)]), drain.obstacle()), (None, None));
         }
-        assert_eq!(drain.read_after(59, &[1000], &[Some(99)]), None);
-        assert_eq!(drain.read_after(1, &[1000], &[Some(99)]), Some(Stalled));
+        assert_eq!((drain.read_after(59, &[1000], &[Some(99)]), drain.obstacle()), (None, None));
+        assert_eq!((drain.read_after(1, &[1000], &[Some(99)]), drain.obstacle()), (None, Some(Stalled)));
         assert_eq!(drain.monitor.lag(), Some(901));
+        drain.monitor.excuse(drain.now);
+        assert_eq!(drain.obstacle(), None);
     }
 
     #[test]
-    fn a_response_restarts_the_unreachable_timeout() {
+    fn a_cluster_without_a_response_is_reported_until_it_responds() {
         let mut drain = Fixture::new();
-        assert_eq!(drain.fail_after(9), None);
-        assert_eq!(drain.read_after(1, &[7], &[Some(4)]), None);
-        assert_eq!(drain.fail_after(9), None);
-        assert_eq!(drain.fail_after(1), Some(Unreachable));
-        assert_eq!(drain.monitor.lag(), Some(3));
+        assert_eq!((drain.fail_after(9), drain.obstacle()), (None, None));
+        assert_eq!((drain.fail_after(3600), drain.obstacle()), (None, Some(Unreachable)));
+        assert_eq!((drain.read_after(1, &[7], &[Some(4)]), drain.obstacle()), (None, None));
     }
 
     #[test]
-    fn a_partition_without_a_log_end_is_neither_drained_nor_unreachable() {
+    fn a_partition_without_a_log_end_is_not_drained() {
         let mut drain = Fixture::new();
         for _ in 0..3 {
             assert_eq!(drain.read_after(15, &[5], &[Some(5), Some(7)]), None);
         }
-        assert_eq!(drain.read_after(30, &[5], &[Some(5), Some(7)]), Some(Stalled));
         assert_eq!(drain.monitor.lag(), None);
     }
 
     #[test]
-    fn a_suspended_group_does_not_time_out() {
+    fn a_deleted_topic_is_lost_with_its_last_known_lag() {
         let mut drain = Fixture::new();
-        drain.read_after(0, &[5], &[Some(3)]);
-        drain.monitor.reset_timeouts(Duration::from_secs(600));
-        assert_eq!(drain.read_after(659, &[5], &[Some(3)]), None);
+        assert_eq!(drain.read_after(1, &[7], &[Some(4)]), None);
+        assert_eq!(drain.read_after(1, &[], &[]), None, "only one answer");
+        assert_eq!(drain.read_after(1, &[], &[]), Some(Lost(Loss::Deleted)));
+        assert_eq!(drain.monitor.lag(), Some(3));
     }
 }

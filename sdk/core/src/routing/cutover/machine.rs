@@ -3,9 +3,11 @@
 use std::{collections::VecDeque, fmt, mem, sync::Arc, time::Duration};
 
 use super::{
-    drain::{DrainCondition, DrainMonitor, DrainOutcome, DrainTimeouts, GroupOffsets, OffsetsQuery},
+    drain::{
+        DrainCondition, DrainMonitor, DrainObstacle, DrainOutcome, DrainTimeouts, GroupOffsets, OffsetsQuery,
+    },
     pending::PendingClusters,
-    target::{ClientTarget, former_route, group_view, is_migrating, route_on},
+    target::{ClientTarget, group_view, is_given_up, is_migrating, route_on},
 };
 use crate::{
     consumer::commit_metadata::StartTag,
@@ -14,7 +16,10 @@ use crate::{
         AckPhase, ConsumerParticipant, GroupState, Membership, Phase, Placement, Round, Safeguard, Watch,
         Write, registration::RegistrationData, without,
     },
-    routing::route::GroupRoute,
+    routing::{
+        history::{End, Loss, Stay, TopicHistory},
+        route::GroupRoute,
+    },
 };
 
 /// After this long without the registry, a member closes its paused secondary. It would not learn of the group's switch,
@@ -43,6 +48,9 @@ pub struct ConsumerCutover {
     must_drain: bool,
     secondary: Option<ClientTarget>,
     secondary_due: Duration,
+    /// The id of a failover's source stay, which a reader without a group reads until it has finished it. The
+    /// coordinator does not wait for such a reader.
+    failover_source: Option<String>,
     pending: PendingClusters,
     /// The drain of the primary's cluster in a manual switch.
     drain: Option<DrainMonitor>,
@@ -117,10 +125,10 @@ pub enum CutoverEffect {
         /// Whether the consumer will visit it.
         has_records: bool,
     },
-    /// Report that a cluster will not be drained. A restarted consumer reads only the cluster that its route names.
+    /// Report that this subscription will not drain a cluster.
     ReportAbandoned {
-        /// The route to the cluster.
-        route: Arc<GroupRoute>,
+        /// The cluster.
+        cluster: ClusterName,
         /// The lag that remains there, if known.
         lag: Option<i64>,
         /// The cause.
@@ -135,8 +143,8 @@ pub enum AbandonCause {
     TopicChanged,
     /// The subscription is shutting down.
     Shutdown,
-    /// The check of a detour timed out.
-    Timeout(DrainOutcome),
+    /// Its records can no longer be read.
+    Lost(Loss),
 }
 
 impl fmt::Display for AbandonCause {
@@ -144,7 +152,7 @@ impl fmt::Display for AbandonCause {
         match self {
             Self::TopicChanged => f.write_str("the group is bound to another topic"),
             Self::Shutdown => f.write_str("the subscription is shutting down"),
-            Self::Timeout(outcome) => outcome.fmt(f),
+            Self::Lost(loss) => loss.fmt(f),
         }
     }
 }
@@ -176,46 +184,44 @@ pub trait ClientProgress {
 impl ConsumerCutover {
     /// Creates the machine. The driver then opens the [`primary`](Self::primary).
     ///
-    /// `start_clusters` are the clusters for which the application has supplied start offsets. If the topic has migrated
-    /// away from them, the consumer drains the last one first.
+    /// `failover_source` is the stay that the consumer has
+    /// [deferred](crate::routing::history::Cursor::deferred).
     pub fn new(
         route: Arc<GroupRoute>,
         membership: Membership,
         timeouts: DrainTimeouts,
-        start_clusters: &[&str],
+        failover_source: Option<&str>,
     ) -> Self {
-        let mut participant = ConsumerParticipant::new(route.group.clone(), membership);
-        participant.set_view(route.cluster.name.clone(), group_view(&route));
-        let mut primary = ClientTarget::new(Arc::clone(&route), participant.standing());
-        let mut pending = PendingClusters::default();
-        if let Some(former) = former_route(&route, start_clusters) {
-            pending.push(mem::replace(&mut primary, ClientTarget::new(former, participant.standing())));
-        }
-        Self {
-            participant,
+        let mut machine = Self {
+            participant: ConsumerParticipant::new(route.group.clone(), membership),
             timeouts,
+            primary: ClientTarget::active(Arc::clone(&route)),
             route,
-            primary,
             is_connected: false,
-            must_drain: !pending.is_empty(),
+            must_drain: false,
             secondary: None,
             secondary_due: Duration::ZERO,
-            pending,
+            failover_source: failover_source.map(str::to_owned),
+            pending: PendingClusters::default(),
             drain: None,
             detour: None,
             drain_epoch: 0,
             is_writing: false,
             fenced: None,
             effects: VecDeque::new(),
-        }
+        };
+        machine.adopt_view();
+        machine.primary = machine.target();
+        machine
     }
 
     /// Handles a route. No route of a manual switch may be skipped, since producers may have followed it.
     pub fn handle_route(&mut self, route: Arc<GroupRoute>, membership: Membership) {
         self.participant.set_membership(membership);
         let unfinished = self.unfinished_source(&route);
-        self.participant.set_view(route.cluster.name.clone(), group_view(&route));
-        self.route = route;
+        let before = mem::replace(&mut self.route, route);
+        self.note_failover(&before);
+        self.adopt_view();
         self.acknowledge();
         if let Some(source) = unfinished {
             return self.finish_source(source);
@@ -233,6 +239,7 @@ impl ConsumerCutover {
         } else if self.is_promotion_due() {
             self.promote();
         } else {
+            self.add_reverted_switch(&before);
             self.follow_route();
         }
     }
@@ -244,13 +251,6 @@ impl ConsumerCutover {
             self.must_drain = true;
         } else {
             self.stop_draining();
-        }
-    }
-
-    /// Handles a failure to open the primary, which has been trying for `elapsed`.
-    pub fn handle_open_failure(&mut self, elapsed: Duration) {
-        if elapsed >= self.timeouts.unreachable {
-            self.switch_primary(DrainOutcome::Unreachable);
         }
     }
 
@@ -285,6 +285,7 @@ impl ConsumerCutover {
 
     /// Acknowledges the phase of a running migration once the open clients have done their work for it.
     pub fn handle_progress(&mut self, clients: [Option<&impl ClientProgress>; 2]) {
+        self.finish_failover_source(clients);
         let Some(migration) = &self.route.moving else { return };
         let record = &migration.record.value;
         if record.mode.is_grow() {
@@ -330,11 +331,14 @@ impl ConsumerCutover {
             self.promote();
         }
         self.place_secondary(now, status.registry_outage);
+        let lost = self.undrained().find_map(|it| Some((it.clone(), self.loss_of(it)?)));
+        if let Some((cluster, loss)) = lost {
+            self.give_up(&cluster, loss);
+        }
         self.start_draining(now);
         self.expire_fence(now);
-        // A consumer that is told not to consume cannot be expected to make progress.
         if let Some(drain) = self.drain.as_mut().filter(|_| self.route.suspended || status.is_paused) {
-            drain.reset_timeouts(now);
+            drain.excuse(now);
         }
     }
 
@@ -362,6 +366,29 @@ impl ConsumerCutover {
     /// Returns whether a manual switch is in progress.
     pub fn is_switching(&self) -> bool {
         !self.pending.is_empty()
+    }
+
+    /// Returns the id of a failover's source stay that a reader without a group has yet to finish.
+    pub fn failover_source(&self) -> Option<&str> {
+        self.failover_source.as_deref()
+    }
+
+    /// Returns the cluster whose drain does not advance, and why.
+    pub fn obstacle(&self, now: Duration) -> Option<(&ClusterName, DrainObstacle)> {
+        let mut monitors = self.detour_monitor().into_iter().chain(&self.drain);
+        monitors.find_map(|monitor| Some((&monitor.query.clusters.first()?.name, monitor.obstacle(now)?)))
+    }
+
+    fn adopt_view(&mut self) {
+        let view = group_view(&self.route);
+        let source = self.deferred_stay().filter(|_| view.is_none());
+        if source.is_none() {
+            self.failover_source = None;
+        }
+        self.participant.set_view(self.route.cluster.name.clone(), view);
+        if let Some(source) = source {
+            self.participant.add_cluster(source.cluster);
+        }
     }
 
     fn placement(&self) -> &Placement {
@@ -534,7 +561,74 @@ impl ConsumerCutover {
         }
     }
 
+    // Failover of a reader without a group
+
+    fn note_failover(&mut self, before: &GroupRoute) {
+        let has_left = before.cluster.name != self.route.cluster.name && before.topic == self.route.topic;
+        let is_source = |stay: &Stay| stay.end == End::Failover && stay.cluster == *self.primary.cluster();
+        if has_left && let Some(source) = stays(&self.route).into_iter().find(is_source) {
+            self.failover_source = Some(source.id);
+        }
+    }
+
+    fn deferred_stay(&self) -> Option<Stay> {
+        let id = self.failover_source.as_ref()?;
+        stays(&self.route).into_iter().find(|stay| stay.id == *id && stay.cluster != self.route.cluster.name)
+    }
+
+    fn finish_failover_source(&mut self, clients: [Option<&impl ClientProgress>; 2]) {
+        let Some(source) = self.deferred_stay() else { return };
+        let client = client_on(clients, &source.cluster).filter(|client| client.partition_count() > 0);
+        let is_finished = client.zip(source.end.offsets()).is_some_and(|(it, ends)| it.has_committed(ends));
+        if !is_finished && let Some(loss) = source.loss {
+            let (cluster, cause) = (source.cluster, AbandonCause::Lost(loss));
+            self.effects.push_back(CutoverEffect::ReportAbandoned { cluster, lag: None, cause });
+        }
+        if is_finished || source.loss.is_some() {
+            self.failover_source = None;
+            self.adopt_view();
+        }
+    }
+
     // Manual switch
+
+    /// Queues the cluster that producers have just returned from, even if the consumer's route never named
+    /// it.
+    fn add_reverted_switch(&mut self, before: &GroupRoute) {
+        let last_switch =
+            |route: &GroupRoute| route.moving.as_ref()?.history.as_ref()?.switches.last().cloned();
+        let switch = last_switch(&self.route).filter(|switch| last_switch(before).as_ref() != Some(switch));
+        let is_here =
+            |cluster: &ClusterName| cluster == self.primary.cluster() && *cluster == self.route.cluster.name;
+        if let Some(other) = switch.filter(|it| is_here(&it.to)).and_then(|it| self.target_on(&it.from))
+            && !self.pending.includes(&other)
+        {
+            self.pending.push(other);
+        }
+    }
+
+    /// Returns the clusters that the consumer is waiting to have drained.
+    fn undrained(&self) -> impl Iterator<Item = &ClusterName> {
+        let primary = self.is_switching().then(|| self.primary.cluster());
+        let detour = self.pending.next_detour().map(ClientTarget::cluster);
+        primary.into_iter().chain(detour).filter(|cluster| **cluster != self.route.cluster.name)
+    }
+
+    fn loss_of(&self, cluster: &ClusterName) -> Option<Loss> {
+        let is_removed = self.route.moving.as_ref().is_some_and(|it| it.removed.contains(cluster));
+        is_given_up(&self.route).then_some(Loss::GivenUp).or(is_removed.then_some(Loss::Removed))
+    }
+
+    /// Stops waiting for `cluster`, which is the primary's or that of the next detour.
+    pub(crate) fn give_up(&mut self, cluster: &ClusterName, loss: Loss) {
+        if cluster == self.primary.cluster() {
+            return self.switch_primary(DrainOutcome::Lost(loss));
+        }
+        let lag = self.detour.take().and_then(|detour| detour.monitor?.lag());
+        let (cluster, cause) = (cluster.clone(), AbandonCause::Lost(loss));
+        self.effects.push_back(CutoverEffect::ReportAbandoned { cluster, lag, cause });
+        self.pending.skip_next(&self.primary);
+    }
 
     fn start_draining(&mut self, now: Duration) {
         // A migration that began after the route returned needs the member here. The detour waits for its end.
@@ -588,14 +682,11 @@ impl ConsumerCutover {
         }
         let (outcome, lag) = (monitor.observe(now, offsets.as_ref()), monitor.lag());
         let has_records = lag > Some(0);
-        self.effects.push_back(match outcome {
-            None if !has_records => return,
-            Some(outcome) if !has_records && outcome != DrainOutcome::Drained => {
-                let route = Arc::clone(&target.route);
-                CutoverEffect::ReportAbandoned { route, lag, cause: AbandonCause::Timeout(outcome) }
-            }
-            _ => CutoverEffect::ReportDetour { cluster: target.cluster().clone(), has_records },
-        });
+        if outcome.is_none() && !has_records {
+            return;
+        }
+        self.effects
+            .push_back(CutoverEffect::ReportDetour { cluster: target.cluster().clone(), has_records });
         if has_records {
             *slot = None;
         } else {
@@ -617,10 +708,16 @@ impl ConsumerCutover {
         for target in self.pending.abandon(&self.primary) {
             let lag = self.drain.as_ref().filter(|_| target == self.primary).and_then(DrainMonitor::lag);
             if lag != Some(0) {
-                self.effects.push_back(CutoverEffect::ReportAbandoned { route: target.route, lag, cause });
+                let cluster = target.cluster().clone();
+                self.effects.push_back(CutoverEffect::ReportAbandoned { cluster, lag, cause });
             }
         }
     }
+}
+
+/// The retention does not matter here, because a client on the cluster finds out what is left.
+fn stays(route: &GroupRoute) -> Vec<Stay> {
+    route.moving.as_ref().map_or_default(|migration| TopicHistory::new(migration, 0).stays)
 }
 
 fn client_on<'a, C: ClientProgress>(clients: [Option<&'a C>; 2], cluster: &ClusterName) -> Option<&'a C> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     metadata::{ClusterSpec, ConsumeFrom, name::ClusterName},
     migration::{ClusterPlacement, GroupView, Mode, Phase, Placement, StartRule},
-    routing::route::GroupRoute,
+    routing::{history::TopicHistory, route::GroupRoute},
 };
 
 /// Where a client connects and what it does there.
@@ -18,6 +18,11 @@ pub struct ClientTarget {
 }
 
 impl ClientTarget {
+    /// Returns the target of a client that consumes the route's cluster outside a migration.
+    pub fn active(route: Arc<GroupRoute>) -> Self {
+        Self::new(route, &Placement::default())
+    }
+
     /// A cluster that `placement` does not list is part of a manual switch, and is consumed as usual.
     pub(super) fn new(route: Arc<GroupRoute>, placement: &Placement) -> Self {
         let cluster = &route.cluster.name;
@@ -84,7 +89,7 @@ impl ClientTarget {
     }
 
     /// Returns whether the client must rejoin to serve `next`, because its offsets predate the migration to its cluster.
-    pub(super) fn must_rejoin_for(&self, next: &Self) -> bool {
+    pub fn must_rejoin_for(&self, next: &Self) -> bool {
         let (old, new) = (&self.placement, &next.placement);
         let has_other_tag = old.start.as_ref().map(|it| &it.tag) != new.start.as_ref().map(|it| &it.tag);
         // A consumer that missed the cutover of a history copy never learned its start offsets.
@@ -120,21 +125,23 @@ pub(super) fn group_view(route: &GroupRoute) -> Option<GroupView> {
 }
 
 /// Returns `route` with another cluster of its migration, or `None` if that cluster's entry is unusable.
-pub(super) fn route_on(route: &GroupRoute, cluster: &ClusterName) -> Option<Arc<GroupRoute>> {
+pub fn route_on(route: &GroupRoute, cluster: &ClusterName) -> Option<Arc<GroupRoute>> {
     let spec = route.moving.as_ref()?.spec(cluster)?;
     Some(Arc::new(GroupRoute { cluster: Arc::clone(spec), ..route.clone() }))
 }
 
-/// Returns the route to the last of `clusters` that the topic has migrated from, unless the topic is on one of them.
-pub(super) fn former_route(route: &GroupRoute, clusters: &[&str]) -> Option<Arc<GroupRoute>> {
-    let migration = route.moving.as_ref().filter(|_| !clusters.contains(&route.cluster.name.as_str()))?;
-    let record = &migration.record.value;
-    // A migration enters the history only when it ends.
-    let has_cut_over =
-        record.is_running() && !record.mode.is_grow() && record.to.as_ref() == Some(&route.cluster.name);
-    let current = record.from.as_ref().filter(|_| has_cut_over);
-    let past = migration.history.iter().flat_map(|history| history.moves.iter().rev()).map(|past| &past.from);
-    route_on(route, current.into_iter().chain(past).find(|source| clusters.contains(&source.as_str()))?)
+/// Returns whether an operator has just told the group to leave its former clusters unread.
+pub fn is_given_up(route: &GroupRoute) -> bool {
+    let Some(migration) = &route.moving else { return false };
+    let Some((position, entry)) = migration.position.as_ref().zip(migration.node.as_ref()) else {
+        return false;
+    };
+    // A reverted switch begins a stay without a change of the group's entry.
+    let stay = || {
+        let history = TopicHistory::new(migration, 0);
+        history.latest_on(&route.cluster.name).map_or_default(|index| history.stays[index].id.clone())
+    };
+    position.given_up_at == Some(entry.version) && position.set_in == stay()
 }
 
 #[cfg(test)]

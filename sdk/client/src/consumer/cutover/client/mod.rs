@@ -8,12 +8,14 @@ mod retry_topic_search;
 mod settings;
 
 use std::{
+    collections::BTreeSet,
     sync::Arc,
     time::{Duration, Instant, SystemTime},
 };
 
 use tracing::{error, info, warn};
 use zms_core::{
+    metadata::ConsumeFrom,
     routing::{cutover::ClientTarget, route::GroupRoute},
     text::{escaped, excerpt},
 };
@@ -37,10 +39,14 @@ use crate::{
         },
         options::{
             Options,
-            mode::Mode,
+            mode::{Mode, ModeOptions},
             overrides::{describe_refused, usable},
         },
-        partition::{assigned::AssignedPartitions, offset_reset::reset_for_new_topic},
+        partition::{
+            assigned::{AssignedPartitions, SubscriptionShared},
+            offset_reset::reset_for_new_topic,
+            replay::Replay,
+        },
         status::{error::Fault, health::PersistentFailureKind, inspection::PauseReason},
         worker::pool::{Pool, PoolConfig},
     },
@@ -70,7 +76,6 @@ pub(crate) struct ClientDriver {
     retired_pools: Vec<Pool>,
     /// The number of consecutive clients that have had a fatal error.
     fatal_errors: u32,
-    open_failure: Option<Duration>,
     /// Set if the last poll had to wait for a backoff, a lookup or a closing client before it could open one.
     open_due: Option<Instant>,
     pending_settings: Option<PendingSettings>,
@@ -83,7 +88,6 @@ pub(crate) struct ClientDriver {
     drain_guard: Option<DrainGuard>,
 }
 
-#[expect(clippy::large_enum_variant, reason = "each poll loop has one")]
 pub(super) enum ClientState {
     Connecting(Connecting),
     Connected(Box<Connected>),
@@ -118,6 +122,15 @@ impl ClientState {
         }
     }
 
+    /// Makes the client's commits say that the consumer has finished every stay before this one.
+    pub(super) fn commit_in(&mut self, stay: &str) {
+        if let Self::Connected(connected) = self
+            && connected.member.assigned.committer.set_stay(stay)
+        {
+            connected.member.commit_again();
+        }
+    }
+
     pub(super) fn assigned(&self) -> Option<&AssignedPartitions> {
         match self {
             Self::Connecting(_) => None,
@@ -144,7 +157,6 @@ impl ClientDriver {
             pool_config,
             retired_pools: Vec::new(),
             fatal_errors: 0,
-            open_failure: None,
             open_due: None,
             pending_settings: None,
             retry_topic_search: None,
@@ -165,6 +177,28 @@ impl ClientDriver {
         }
     }
 
+    /// Creates the driver of a standalone reader of `partitions`, which shares only the handler and the
+    /// limits.
+    pub(super) fn for_replay(
+        &self,
+        route: &GroupRoute,
+        shared: Arc<SubscriptionShared>,
+        from: ConsumeFrom,
+        partitions: BTreeSet<i32>,
+    ) -> Self {
+        let (partitions, consume_from, tags) = (Some(partitions), Some(from), self.options.mode.tags.clone());
+        let mode = ModeOptions { standalone: true, partitions, consume_from, tags, ..ModeOptions::default() };
+        let options = Options {
+            mode,
+            on_assignment: None,
+            start_offsets: None,
+            is_one_of_several: false,
+            ..self.options.clone()
+        };
+        let context = SubscriptionContext::new(shared, Arc::clone(&self.context.sizer), route, None);
+        Self::new(Arc::new(context), Arc::clone(&self.engine), options, self.pool_config.clone(), None)
+    }
+
     /// Takes over a client from the other poll loop of a migration.
     pub(super) fn adopt(&self, state: &ClientState) {
         if let Some(assigned) = state.assigned() {
@@ -180,7 +214,7 @@ impl ClientDriver {
         is_switching: bool,
     ) -> ClientState {
         self.retired_pools.retain(Pool::is_running);
-        (self.open_failure, self.open_due) = (None, None);
+        self.open_due = None;
         let state = match state {
             ClientState::Connecting(connecting) => self.try_open(connecting),
             ClientState::Connected(mut connected) => {
@@ -207,11 +241,6 @@ impl ClientDriver {
             ClientState::Connecting(_) => self.open_due.unwrap_or_else(Instant::now),
             ClientState::Connected(connected) => connected.member.next_poll(),
         }
-    }
-
-    /// If the last poll has failed to open the client, returns how long the driver has been trying.
-    pub(super) fn open_failure(&self) -> Option<Duration> {
-        self.open_failure
     }
 
     /// Applies a new route and placement on the same cluster. Replaces the client if told to, or if its settings change.
@@ -294,10 +323,15 @@ impl ClientDriver {
         overdue.max(running)
     }
 
-    fn try_open(&mut self, mut connecting: Connecting) -> ClientState {
+    /// Answers the seeks that arrive while no client is open.
+    pub(super) fn reject_seeks(&self) {
         while let Some(seek) = self.context.seeks.next() {
             seek.reject(&self.context.group);
         }
+    }
+
+    fn try_open(&mut self, mut connecting: Connecting) -> ClientState {
+        self.reject_seeks();
         let now = Instant::now();
         if self.awaits_retry_topic(&connecting.target.route) {
             self.open_due = Some(now + DORMANT_POLL);
@@ -344,7 +378,7 @@ impl ClientDriver {
         }))
     }
 
-    fn fail_open(&mut self, mut connecting: Connecting, reason: String) -> ClientState {
+    fn fail_open(&self, mut connecting: Connecting, reason: String) -> ClientState {
         let cluster = connecting.target.cluster();
         if connecting.failures == 0 {
             error!(group = %self.context.group, %cluster, reason, "cannot open a consumer; retrying with backoff");
@@ -353,14 +387,16 @@ impl ClientDriver {
         self.context.health_monitor.fail(PersistentFailureKind::Refused, cluster, &reason, Instant::now());
         self.context.view().failure = Some(reason.clone());
         self.context.enter(Phase::Refused(reason));
-        self.open_failure = Some(connecting.since.elapsed());
         connecting.back_off();
         ClientState::Connecting(connecting)
     }
 
     fn poll_member(&mut self, mut connected: Box<Connected>, directive: PollDirective) -> ClientState {
+        // The route of a client that has a limit leads to a later stay than the one that it reads.
+        let may_replay = !self.is_secondary && connected.member.assigned.read_limits.lock().is_none();
         while let Some(seek) = self.context.seeks.next() {
-            connected.member.seek(seek, directive);
+            let replay = Replay::of_seek(&connected.member.target.route, seek.partition, seek.to);
+            connected.member.seek(seek, replay.filter(|_| may_replay), directive);
         }
         ClientState::Connecting(match connected.member.poll_once(directive) {
             Err(error) if error.kind == FailureKind::Fenced => self.stop_fenced(connected.member, error),
@@ -481,7 +517,7 @@ impl ClientDriver {
     }
 
     /// Publishes the client's state for `inspect()` and `health()`.
-    fn publish(&self, state: &ClientState, latest: &GroupRoute) {
+    pub(super) fn publish(&self, state: &ClientState, latest: &GroupRoute) {
         let route = state.route();
         let connected = match state {
             ClientState::Connecting(_) => None,

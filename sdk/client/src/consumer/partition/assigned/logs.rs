@@ -11,7 +11,7 @@ use crate::{
         handler::{delivery::Origin, log_id::TopicCopy},
         partition::notifier::Notification,
     },
-    engine::{ConsumerControl, EngineError, FailureKind, LogIds, LogState},
+    engine::{ConsumerControl, EngineError, LogIds, LogState},
 };
 
 impl AssignedPartitions {
@@ -29,10 +29,8 @@ impl AssignedPartitions {
             TopicCopy::Identified(_) => LogIds::Derived,
             TopicCopy::Named(name, _) => control.log_ids(name, partitions, timeout)?,
         };
-        if ids == LogIds::Unknown && self.has_stored_offsets {
-            let reason =
-                "stored offsets need the topic's log ids, and the registry cannot be read".to_owned();
-            return Err(EngineError { kind: FailureKind::Other, reason });
+        if ids == LogIds::Unknown && self.stored.is_some() {
+            return Err(LogIds::needed_for_stored_offsets());
         }
         let mut copy = self.copy.lock();
         let copy = copy.get_or_insert(found);
@@ -77,7 +75,7 @@ impl AssignedPartitions {
         self.close(old);
         (state.is_replaced, state.seek) = (true, false);
         (state.withheld, state.max_stored_offset, state.not_due, state.log_start) = (None, None, None, 0);
-        if self.has_stored_offsets && state.notification == Notification::Done {
+        if self.stored.is_some() && state.notification == Notification::Done {
             state.notification = Notification::AwaitsOffset;
         }
         // A lookup that is running does not cover this partition.

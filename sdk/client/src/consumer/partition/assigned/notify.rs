@@ -21,7 +21,7 @@ impl AssignedPartitions {
         self.set_notifications(&withheld, Notification::Due);
         let Some(copy) = self.copy() else { return };
         let due = self.partitions_where(|state| state.notification == Notification::Due);
-        let next = if self.has_stored_offsets { Notification::AwaitsOffset } else { Notification::Done };
+        let next = if self.stored.is_some() { Notification::AwaitsOffset } else { Notification::Done };
         self.set_notifications(&notifier.poll_assigned(&copy, due), next);
     }
 

@@ -22,7 +22,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tracing::{debug, warn};
 use zms_core::{
     consumer::{
-        commit_metadata::{CommitContext, CommitMetadata},
+        commit_metadata::{CommitContext, CommitMetadata, HistoryWords, StoredProgress},
         tracker::OffsetCommit,
     },
     text::escaped,
@@ -51,6 +51,8 @@ pub(crate) struct OffsetCommitter {
     /// Set once the broker has rejected metadata as too large.
     omit_metadata: AtomicBool,
     common_metadata: Mutex<CommitContext>,
+    /// See [`HistoryWords::stay`].
+    stay: Mutex<Option<String>>,
     /// The commits are those of a reader that has neither a registry nor a membership.
     is_without_registry: bool,
 }
@@ -74,6 +76,7 @@ impl OffsetCommitter {
             is_without_registry,
             omit_metadata: AtomicBool::new(false),
             common_metadata: Mutex::default(),
+            stay: Mutex::default(),
         }
     }
 
@@ -103,6 +106,16 @@ impl OffsetCommitter {
         self.common_metadata.lock()
     }
 
+    /// Sets the stay before which the consumer has finished every other. Returns whether that has changed.
+    pub(crate) fn set_stay(&self, id: &str) -> bool {
+        let (mut stay, id) = (self.stay.lock(), Some(id).filter(|id| !id.is_empty()));
+        let has_changed = stay.as_deref() != id;
+        if has_changed {
+            *stay = id.map(str::to_owned);
+        }
+        has_changed
+    }
+
     /// Returns `true` for the first response that rejects the metadata as too large. Handling it turns metadata off.
     fn is_metadata_rejected(&self, response: &Result<(), EngineError>) -> bool {
         self.sends_metadata() && response.as_ref().is_err_and(|error| error.kind == FailureKind::TooLarge)
@@ -113,7 +126,11 @@ impl OffsetCommitter {
     }
 
     fn build_request(&self, epochs: &[Arc<PartitionEpoch>], offsets: Offsets) -> CommitRequest {
-        let max_bytes = if self.sends_metadata() { MAX_METADATA_BYTES - CommitContext::MAX_LEN } else { 0 };
+        let max_bytes = if self.sends_metadata() {
+            MAX_METADATA_BYTES - CommitContext::MAX_LEN - HistoryWords::MAX_LEN
+        } else {
+            0
+        };
         let commits = epochs.iter().filter_map(|epoch| {
             let tracker = &epoch.progress().tracker;
             // An offset beyond the log end may belong to a deleted topic. It must not be stored for the new one.
@@ -134,6 +151,10 @@ impl OffsetCommitter {
             let mut metadata = context.append_to(commit.offset, &commit.metadata);
             if self.sends_metadata() {
                 metadata = CommitMetadata::marked(metadata, self.is_without_registry);
+                let stored = epoch.progress().stored;
+                let stored = stored.map(|it| StoredProgress { handled: it.handled.min(commit.offset), ..it });
+                HistoryWords { stay: self.stay.lock().clone(), stored }
+                    .append_to(&mut metadata, &epoch.log_id);
             }
             CommittedOffset { partition: epoch.partition, offset: commit.offset, metadata }
         });
