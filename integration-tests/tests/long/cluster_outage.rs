@@ -57,6 +57,11 @@ async fn clients_leave_a_dead_cluster_and_handle_its_backlog_later() {
         (group.suspend, group.cluster) = (false, b.clone());
     };
     deployment.admin().set_group(workload.group(), Safety::Forced, follow).await.unwrap();
+    let is_waiting =
+        || members.iter().all(|member| format!("{:?}", member.health()).contains("does not respond"));
+    eventually("both members report that they wait for a", is_waiting).await;
+    assert_eq!(workload.handled().on("b"), 0);
+    deployment.admin().give_up_former_clusters(workload.group()).await.unwrap();
     let changed = Instant::now();
     eventually("messages are handled on b", || workload.handled().on("b") > 100).await;
     let first_handled = changed.elapsed();

@@ -11,7 +11,7 @@ use zms_core::metadata::{
 use zms_sdk_client::registry::port::{Op, RegistryError};
 
 use super::{
-    Admin, Entry, Safety,
+    Admin, Entry, Safety, SwitchOffsets,
     error::AdminError,
     java::JavaRoute,
     store::{
@@ -43,7 +43,8 @@ struct Dependencies {
 impl Admin {
     /// Updates a topic. `change` is called again after a concurrent write.
     ///
-    /// Changing the cluster is a manual switch: it takes effect immediately and copies no messages.
+    /// Changing the cluster is a manual switch: it takes effect immediately and copies no messages. The
+    /// topic's history records it, so that readers finish the old cluster first.
     ///
     /// # Errors
     /// [`AdminError::Missing`] if the topic or its new cluster does not exist; [`AdminError::Moving`] if it would
@@ -89,9 +90,21 @@ impl Admin {
         safety: Safety,
         change: impl FnMut(&TopicName, &mut TopicMeta),
     ) -> Vec<Result<TopicMeta, AdminError>> {
+        self.switch_topics(names, safety, &SwitchOffsets::new(), change).await
+    }
+
+    /// Like [`set_topics`](Self::set_topics). If a topic returns to a cluster, `offsets` lets readers tell
+    /// its earlier records there from the new ones.
+    pub async fn switch_topics(
+        &self,
+        names: &[TopicName],
+        safety: Safety,
+        offsets: &SwitchOffsets,
+        change: impl FnMut(&TopicName, &mut TopicMeta),
+    ) -> Vec<Result<TopicMeta, AdminError>> {
         let change = &Mutex::new(change);
         let batches: Vec<_> =
-            names.chunks(BATCH_SIZE).map(|names| self.update_batch(names, safety, change)).collect();
+            names.chunks(BATCH_SIZE).map(|names| self.update_batch(names, safety, offsets, change)).collect();
         stream::iter(batches).buffered(CONCURRENT_BATCHES).concat().await
     }
 
@@ -99,16 +112,17 @@ impl Admin {
         &self,
         names: &[TopicName],
         safety: Safety,
+        offsets: &SwitchOffsets,
         change: &Mutex<impl FnMut(&TopicName, &mut TopicMeta)>,
     ) -> Vec<Result<TopicMeta, AdminError>> {
         let mut results = Vec::with_capacity(names.len());
-        for (name, mut outcome) in names.iter().zip(self.edit(names, safety, change).await) {
+        for (name, mut outcome) in names.iter().zip(self.edit(names, safety, offsets, change).await) {
             // Retry topics individually, so that one contended topic does not hold up the rest.
             for _ in 1..ATTEMPTS {
                 if !matches!(outcome, Ok(None)) {
                     break;
                 }
-                let alone = self.edit(slice::from_ref(name), safety, change).await;
+                let alone = self.edit(slice::from_ref(name), safety, offsets, change).await;
                 outcome = alone.into_iter().next().unwrap_or(Ok(None));
             }
             let contended = || contended::<TopicMeta>(name.as_str());
@@ -122,6 +136,7 @@ impl Admin {
         &self,
         names: &[TopicName],
         safety: Safety,
+        offsets: &SwitchOffsets,
         change: &Mutex<impl FnMut(&TopicName, &mut TopicMeta)>,
     ) -> Vec<Result<Option<TopicMeta>, AdminError>> {
         let found = join_all(names.iter().map(|name| {
@@ -145,7 +160,7 @@ impl Admin {
         };
         let writes = join_all(edits.into_iter().map(async |edit| {
             let edit = edit?;
-            let ops = self.writes(&edit, &dependencies, safety).await?;
+            let ops = self.writes(&edit, &dependencies, safety, offsets).await?;
             Ok((edit.after, ops))
         }));
         let (mut all, writes) = (Vec::new(), writes.await);
@@ -174,6 +189,7 @@ impl Admin {
         edit: &Edit<'_>,
         dependencies: &Dependencies,
         safety: Safety,
+        offsets: &SwitchOffsets,
     ) -> Result<Vec<Op>, AdminError> {
         let Edit { name, found, after } = edit;
         let before = &found.meta;
@@ -185,7 +201,7 @@ impl Admin {
         let mut ops = Vec::new();
         if !keeps_route {
             ops = dependencies.guards(after)?;
-            ops.push(self.store.no_migration_guard(name).await?);
+            ops.extend(self.switch_writes(name, (before, after), offsets).await?);
             self.protect_java(Some(&JavaRoute::topic(name, before)), &JavaRoute::topic(name, after)).await?;
         }
         ops.extend(self.standby_guard(before, after).await?);

@@ -242,7 +242,7 @@ impl SetArgs {
         let accepted = self.names.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
         let accepted: Vec<_> = accepted.map(|(name, _)| name.clone()).collect();
         let TopicEdit { results, changes, rerouted } =
-            topic_edit::set(&admin, &accepted, self.force.safety(), edit).await;
+            topic_edit::set(&admin, &accepted, (self.force.safety(), context.timeout()), edit).await;
         java_entries::warn(&admin, rerouted.into_iter().map(EntryName::Topic)).await;
         let view = self.report(&admin, refusals, results).await;
         if let Some(cluster) = &self.cluster {

@@ -264,6 +264,11 @@ impl Alteration {
                 .commit(vec![Op::Set { path: path::migration(topic), data: record.encode(), version }])
                 .await?;
         }
+        for change in
+            self.changes().filter(|it| ["retention.ms", "cleanup.policy"].contains(&it.name.as_str()))
+        {
+            admin.forget_expiry(topic, &change.cluster).await?;
+        }
         for ClusterChanges { brokers, changes } in &self.clusters {
             let direct = changes.iter().filter(|change| !change.is_deferred);
             let settings: Settings = direct.map(|change| (change.name.clone(), change.to.clone())).collect();

@@ -25,13 +25,14 @@ pub(crate) struct MigrationNodes {
 }
 
 impl MigrationNodes {
-    /// Returns `None` if the topic has neither migrated nor grown.
+    /// Returns `None` if the topic has neither changed its cluster nor grown.
     pub(crate) fn parse(
         path: &str,
         data: String,
         children: BTreeMap<String, String>,
     ) -> Result<Option<Self>, MetaError> {
-        let Some(record) = Record::parse(path, data.as_bytes())?.filter(has_content) else { return Ok(None) };
+        let is_needed = |record: &Record| has_content(record) || children.contains_key("history");
+        let Some(record) = Record::parse(path, data.as_bytes())?.filter(is_needed) else { return Ok(None) };
         let history = children.get("history").map_or(&[][..], String::as_bytes);
         let history = History::parse(&format!("{path}/history"), history)?.unwrap_or_default();
         Ok(Some(Self { record, history, data, children }))
@@ -44,7 +45,7 @@ impl MigrationNodes {
         let text = |node: Node| String::from_utf8_lossy(&node.data).into_owned();
         let data = registry.read(path).await?.map_or_default(text);
         let mut children = BTreeMap::new();
-        if Record::parse(path, data.as_bytes()).is_ok_and(|record| record.as_ref().is_some_and(has_content)) {
+        if Record::parse(path, data.as_bytes()).is_ok_and(|record| record.is_some()) {
             let names = registry.children(path).await?.unwrap_or_default();
             for name in names.into_iter().filter(|name| !DeletionLock::is_node(name)) {
                 let data = registry.read(&format!("{path}/{name}")).await?.map(text);
