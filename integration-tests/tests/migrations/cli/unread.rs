@@ -52,7 +52,7 @@ fn assert_nothing_unread(operator: &Operator) {
 }
 
 #[test]
-fn printed_commands_make_a_running_group_handle_the_records_of_a_reverted_switch() {
+fn a_running_group_handles_the_records_of_a_reverted_switch() {
     let operator = Operator::with_clusters();
     let name = topic_on_both(&operator);
     let consumer = operator.background(&["consume", &name, "--timeout", "100s", "-o", "json"]);
@@ -62,18 +62,8 @@ fn printed_commands_make_a_running_group_handle_the_records_of_a_reverted_switch
     run(&operator, &format!("produce {name} during --count 3"));
 
     let warning = run(&operator, &format!("topic set {name} --cluster a --force")).stderr;
-    let expected = format!("has 3 unread records of topic {name} on cluster b");
-    assert_contains(&warning, &format!("warning: group {name} {expected}"));
-    for scope in ["", "--cluster b", &format!("--topic {name}")] {
-        assert_contains(&run(&operator, &format!("doctor {scope}")).stdout, &expected);
-    }
-    for command in advice(&warning).0 {
-        if command.starts_with("group lag") {
-            wait_for_no_lag(&operator, command);
-        } else {
-            run(&operator, command);
-        }
-    }
+    assert!(!warning.contains("warning: group"), "{warning}");
+    wait_for_no_lag(&operator, &format!("group lag {name} --cluster b"));
     run(&operator, &format!("produce {name} after"));
     wait_for_no_lag(&operator, &format!("group lag {name}"));
     let payloads: Vec<_> = consumer.stop().json_lines().iter().map(|line| line["payload"].clone()).collect();

@@ -32,8 +32,8 @@ fn records_that_nobody_has_read_are_retired_only_with_the_override() {
     let fixture = deployment("");
     fixture.done("produce $T old --count 40");
     migrate_to(&fixture, "b");
-    // A later group starts on b.
-    fixture.done("group add $T --topic $T");
+    // A later group that wants no older records starts on b.
+    fixture.done("group add $T --topic $T --consume-from latest");
     let retire = |flags: &str| fixture.run(&format!("{RETIRE} -o json {flags}"));
     let refused = retire("--yes").expect(5).json();
     check(&refused[0], "block", "40 records that nobody has read on a would be lost");

@@ -4,6 +4,7 @@
 //! [`failures`] in its retry and dead-letter topics.
 
 pub(crate) mod failures;
+pub(crate) mod history;
 pub(crate) mod lag;
 pub(crate) mod offset_reader;
 pub(crate) mod offsets;

@@ -27,7 +27,7 @@ use crate::{
     error::CommandError,
     ops::{
         backlog::{
-            lag::{Gaps, Lag, Part, Start, TopicLag},
+            lag::{FormerParts, Gaps, Lag, Part, Start, TopicLag},
             offsets::{GroupOffsets, broadcast_notice},
         },
         brokers::endpoint::Endpoint,
@@ -101,6 +101,25 @@ impl OffsetReader {
         Ok(self.lags(&targets).await.into_iter().collect::<Result<_, _>>()?)
     }
 
+    /// Returns the former clusters that a group reads before the one in its entry for one topic.
+    pub(crate) async fn unfinished_clusters(
+        &self,
+        (name, group): (&GroupName, &GroupMeta),
+    ) -> Result<BTreeSet<ClusterName>, Problem> {
+        let mut clusters = BTreeSet::new();
+        let mut targets = Target::group(&self.admin, name.clone(), group.clone()).await;
+        targets.retain(|target| target.scope.history.is_some() || target.scope.failure.is_some());
+        for (target, lag) in targets.iter().zip(self.lags(&targets).await) {
+            let lag = lag?;
+            if let Some(failure) = lag.failures.into_iter().next() {
+                return Err(failure);
+            }
+            let former = lag.parts.into_iter().map(|part| part.cluster);
+            clusters.extend(former.filter(|cluster| !target.scope.starts.contains_key(cluster)));
+        }
+        Ok(clusters)
+    }
+
     /// Adds up the result of [`group_lags`](Self::group_lags).
     pub(crate) async fn progress(
         &self,
@@ -162,7 +181,31 @@ impl OffsetReader {
                 all[index].add(&targets[index], cluster, reading);
             }
         }
+        self.add_former_clusters(targets, &mut all).await;
         all
+    }
+
+    /// Goes back through each group's former clusters for as long as the group may have records there.
+    async fn add_former_clusters(&self, targets: &[Target], all: &mut [Readings]) {
+        let mut open: BTreeMap<_, _> =
+            (0..targets.len()).map(|index| (index, FormerParts::default())).collect();
+        while !open.is_empty() {
+            let mut by_cluster = BTreeMap::<_, Vec<_>>::new();
+            open.retain(|&index, former| {
+                let lag = all[index].lag.as_mut().ok().filter(|lag| lag.failures.is_empty());
+                let needed = lag.zip(targets[index].scope.history.as_ref());
+                let needed = needed.and_then(|(lag, history)| former.add_to(lag, history));
+                needed.map(|cluster| by_cluster.entry(cluster).or_default().push(index)).is_some()
+            });
+            let reads = by_cluster.iter().map(|(cluster, indexes)| self.read(cluster, targets, indexes));
+            for (index, reading) in join_all(reads).await.into_iter().flatten() {
+                match (reading, &mut all[index].lag) {
+                    (Ok((_, _, part)), _) => open.entry(index).or_default().0.extend(part),
+                    (Err(unknown), Ok(lag)) => lag.failures.push(unknown),
+                    (Err(_), Err(_)) => {}
+                }
+            }
+        }
     }
 
     /// Reads the targets at `indexes` from one cluster.
@@ -189,7 +232,9 @@ impl OffsetReader {
             let topic = targets[index].topic.clone();
             if let Some(group) = targets[index].group.clone() {
                 let reader = Arc::clone(reader);
-                let start = targets[index].scope.starts.get(cluster).cloned();
+                let scope = &targets[index].scope;
+                let is_former = scope.history.as_ref().is_some_and(|history| history.includes(cluster));
+                let start = scope.starts.get(cluster).cloned().or_else(|| is_former.then(Start::default));
                 groups.push(async move {
                     (
                         index,
@@ -242,7 +287,7 @@ impl Readings {
                     self.sample.clusters.insert(cluster.clone(), offsets);
                 }
                 if let Ok(lag) = &mut self.lag {
-                    lag.parts.extend(part);
+                    lag.parts.extend(part.filter(|_| target.scope.starts.contains_key(cluster)));
                     // Scripts take the first rows for those of the group's own cluster.
                     lag.parts.sort_by_key(|part| part.cluster != target.cluster);
                 }

@@ -1,10 +1,11 @@
 //! Reads a consumer group's committed offsets.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
+use zms_core::{consumer::commit_metadata::HistoryWords, routing::history::LogFacts};
 use zms_sdk_client::{
     GroupName, TopicName,
     engine::{ClusterAdmin, EngineError, LogRange},
@@ -14,10 +15,12 @@ use zms_sdk_client::{
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A group's committed offsets on a topic, with the log range of each partition.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct GroupOffsets {
     pub(crate) committed: BTreeMap<i32, i64>,
     pub(crate) logs: Vec<LogRange>,
+    /// See [`LogFacts::reached`].
+    pub(crate) reached: BTreeSet<String>,
 }
 
 impl GroupOffsets {
@@ -29,8 +32,15 @@ impl GroupOffsets {
         timeout: Duration,
     ) -> Result<Self, EngineError> {
         let committed = retry_coordinator_lookup(timeout, || client.committed(group, topic, timeout))?;
+        let reached =
+            committed.iter().filter_map(|it| HistoryWords::decode(&it.metadata, None).stay).collect();
         let committed = committed.into_iter().map(|it| (it.partition, it.offset)).collect();
-        Ok(Self { committed, logs: client.log_ranges(topic, timeout)? })
+        Ok(Self { committed, logs: client.log_ranges(topic, timeout)?, reached })
+    }
+
+    pub(crate) fn facts(&self) -> LogFacts {
+        let logs = Some(self.logs.iter().map(|log| log.low..log.high).collect());
+        LogFacts { offsets: self.committed.clone(), logs, reached: self.reached.clone(), is_stored: false }
     }
 
     pub(crate) fn committed_sum(&self) -> i64 {

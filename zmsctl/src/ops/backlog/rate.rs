@@ -167,6 +167,7 @@ mod tests {
         GroupOffsets {
             committed: committed.map(|it| (0, it)).into_iter().collect(),
             logs: vec![LogRange { low, high }],
+            ..GroupOffsets::default()
         }
     }
 

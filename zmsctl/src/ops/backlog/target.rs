@@ -91,7 +91,7 @@ impl Target {
     /// Restricts a group's target to one cluster, which may be any.
     pub(crate) fn only_on(self, cluster: &ClusterName) -> Self {
         let start = self.scope.starts.get(cluster).cloned().unwrap_or_default();
-        let scope = Scope { starts: [(cluster.clone(), start)].into(), failure: None };
+        let scope = Scope { starts: [(cluster.clone(), start)].into(), ..Scope::default() };
         Self { cluster: cluster.clone(), clusters: [cluster.clone()].into(), scope, ..self }
     }
 

@@ -19,6 +19,7 @@ use crate::{
     ops::{
         backlog::{
             failures::letters_in_copy,
+            offset_reader::OffsetReader,
             stranded::{
                 Query, Unread, clusters_of,
                 migrated::{MigratedEnds, group_record, migrated_ends},
@@ -143,8 +144,17 @@ impl Search<'_> {
                 migrated = MigratedEnds::None;
             }
         }
+        let is_former = !clusters_of(&meta.cluster, meta.gate.as_ref()).contains(cluster.name());
+        if is_former && !meta.broadcast && self.has_yet_to_read(group, meta).await? {
+            migrated = MigratedEnds::None;
+        }
         let below = self.ranges.iter().map(|range| range.high).collect();
-        let Some(unread) = unread(self.copy, (group, meta), migrated, below).await? else { return Ok(()) };
+        let Some(mut unread) = unread(self.copy, (group, meta), migrated, below).await? else {
+            return Ok(());
+        };
+        if is_former {
+            unread.check_history(context, context.timeout()).await;
+        }
         self.covered.extend(unread.untouched_partitions(&self.ranges));
         let remedy = if meta.cluster == *cluster.name() {
             "let the group read them".to_owned()
@@ -158,6 +168,12 @@ impl Search<'_> {
             },
         );
         Ok(())
+    }
+
+    /// Returns whether the group comes to this former copy when it starts, even if it has never run.
+    async fn has_yet_to_read(&self, group: &GroupName, meta: &GroupMeta) -> Result<bool, Problem> {
+        let reader = OffsetReader::new(self.inventory.admin.clone(), self.inventory.context.timeout());
+        Ok(reader.unfinished_clusters((group, meta)).await?.contains(self.copy.cluster.name()))
     }
 
     /// Covers unregistered groups, broadcast instances, and readers that store their positions.

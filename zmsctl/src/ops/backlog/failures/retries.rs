@@ -216,7 +216,7 @@ async fn waiting_offsets(
             CommandError::Cluster { cluster, what, error }
         })
     });
-    let GroupOffsets { committed, logs } = offsets.await?;
+    let GroupOffsets { committed, logs, .. } = offsets.await?;
     let migrated = if committed.len() < logs.len() {
         migrated_records(context, copy, hosts, reader).await?
     } else {

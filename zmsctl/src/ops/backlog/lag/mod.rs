@@ -5,6 +5,7 @@
 
 mod ages;
 mod diagnosis;
+mod former;
 mod gaps;
 mod part;
 mod scope;
@@ -18,6 +19,7 @@ use crate::ops::problem::Problem;
 
 pub(crate) use self::{
     diagnosis::{Diagnosis, LagCause},
+    former::FormerParts,
     gaps::Gaps,
     part::Part,
     scope::{Scope, Start},

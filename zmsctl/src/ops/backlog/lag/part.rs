@@ -22,7 +22,7 @@ pub(crate) struct Part {
     pub(crate) topic: TopicName,
     pub(crate) offsets: GroupOffsets,
     pub(crate) members: Result<Vec<GroupMember>, String>,
-    start: Start,
+    pub(super) start: Start,
     /// Some offsets of the topic may have no record.
     pub(super) has_gaps: bool,
     /// The partitions whose remaining offset is a transaction marker.
@@ -112,6 +112,7 @@ mod tests {
         let offsets = GroupOffsets {
             committed: [(0, 5), (1, 2), (2, 9)].into(),
             logs: vec![log(0, 12), log(4, 10), log(0, 8), log(3, 7)],
+            ..GroupOffsets::default()
         };
         Part::new(("a".parse().unwrap(), "orders".parse().unwrap()), start, offsets, Ok(vec![member]))
     }

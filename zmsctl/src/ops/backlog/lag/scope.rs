@@ -11,7 +11,10 @@ use zms_sdk_operator::admin::{Admin, AdminError, GroupMeta, MetaError};
 
 use crate::{
     error::CommandError,
-    ops::{backlog::stranded::clusters_of, problem::Problem},
+    ops::{
+        backlog::{history::GroupHistory, stranded::clusters_of},
+        problem::Problem,
+    },
 };
 
 /// The place where a group's unhandled messages begin on one cluster, apart from its committed offsets.
@@ -29,6 +32,8 @@ pub(crate) struct Start {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Scope {
     pub(crate) starts: BTreeMap<ClusterName, Start>,
+    /// The former clusters, which count if the group's offsets show that it has not finished them.
+    pub(crate) history: Option<GroupHistory>,
     /// The reason why there may be more.
     pub(crate) failure: Option<Problem>,
 }
@@ -53,6 +58,9 @@ impl Scope {
             },
             Err(error) => Err(error.clone()),
         };
+        let record = record.clone().ok().flatten().filter(|_| !meta.broadcast);
+        let history = GroupHistory::read(admin, (group, meta), record).await;
+        let extended = extended.and(history.map(|history| scope.history = history));
         scope.failure = extended.err().map(|error| CommandError::from(error).into());
         scope
     }

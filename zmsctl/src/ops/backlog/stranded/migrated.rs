@@ -11,8 +11,8 @@ use zms_sdk_operator::admin::{AdminError, GroupMeta};
 
 use crate::{context::Context, error::CommandError};
 
-/// The end of the records that a completed migration left on a cluster. Groups that were added later are not
-/// meant to read them.
+/// The end of the records that a completed migration left on a cluster. A group without offsets there has
+/// either finished them, or has begun on a later cluster.
 #[derive(Clone)]
 pub(crate) enum MigratedEnds {
     None,

@@ -16,13 +16,16 @@ use zms_sdk_client::{
     engine::{ClusterAdmin, EngineError, LogRange},
     producer::FailureKind,
 };
-use zms_sdk_operator::admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta};
+use zms_sdk_operator::admin::{ClusterMeta, GrayRelease, GroupMeta, LiveClient, TopicMeta};
 
 use self::migrated::{MigratedEnds, read_migrated_ends};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
-    ops::{backlog::offsets::GroupOffsets, brokers::endpoint::Endpoint},
+    ops::{
+        backlog::{offset_reader::OffsetReader, offsets::GroupOffsets},
+        brokers::endpoint::Endpoint,
+    },
     text::{first_few, plural},
 };
 
@@ -92,6 +95,7 @@ pub(crate) async fn search(context: &Context, queries: Vec<Query>, timeout: Dura
             }
         }
     }
+    join_all(report.unread.iter_mut().map(|unread| unread.check_history(context, timeout))).await;
     report
 }
 
@@ -136,11 +140,14 @@ impl Unknown {
 
 /// A group's backlog on a cluster that its route does not name.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub(crate) struct Unread {
     pub(crate) query: Query,
     pub(crate) records: u64,
     has_members: bool,
     has_offsets: bool,
+    /// The group's SDK consumers read these records before those on its own cluster.
+    comes_first: bool,
     /// A write fence on this cluster rejects reads too.
     needs_reopening: bool,
     /// The partitions without a committed offset, by the offset at which the group has to start.
@@ -183,10 +190,20 @@ impl Unread {
             records,
             has_members: !client.members(group, &meta.topic, timeout()?)?.is_empty(),
             has_offsets: !offsets.committed.is_empty(),
+            comes_first: false,
             needs_reopening: !client.capabilities().readable_when_fenced,
             start_offsets,
             query,
         }))
+    }
+
+    /// Finds out whether the group will read the records by itself. If that is unknown, it is not assumed.
+    pub(crate) async fn check_history(&mut self, context: &Context, timeout: Duration) {
+        let Query { cluster, group, meta, .. } = &self.query;
+        let Ok(admin) = context.admin().await else { return };
+        let follows = admin.members(group).await.is_ok_and(|members| members.iter().all(follows_history));
+        let unfinished = OffsetReader::new(admin, timeout).unfinished_clusters((group, meta)).await;
+        self.comes_first = follows && unfinished.is_ok_and(|clusters| clusters.contains(cluster));
     }
 
     /// Returns the partitions that the group has to read from the start of their `logs`, and has no offset
@@ -200,7 +217,7 @@ impl Unread {
 
     /// Whether the records are known to stay unread unless the operator acts.
     pub(crate) fn is_stranded(&self) -> bool {
-        !self.has_members && !self.query.meta.broadcast
+        !self.has_members && !self.query.meta.broadcast && !self.comes_first
     }
 
     pub(crate) fn summary(&self) -> String {
@@ -216,6 +233,8 @@ impl Unread {
     pub(crate) fn meaning(&self) -> &'static str {
         if self.query.meta.broadcast {
             "the number is unknown because each instance of a broadcast group keeps its own offsets"
+        } else if self.comes_first {
+            "its SDK consumers read them before any newer record; ZMS's Java consumers would not"
         } else if self.has_members {
             "members are still connected there; records that remain when they leave are not handled"
         } else if self.has_offsets {
@@ -245,6 +264,12 @@ impl Unread {
         if meta.broadcast {
             return format!("if instances missed them, run {visit} while all are running, then {back}");
         }
+        if self.comes_first && !self.has_members {
+            let skip = zmsctl!("group reset-offsets {} --cluster {} --to latest", group, cluster);
+            return format!(
+                "start its consumers, and check that {lag} reaches 0. To skip them instead: `{skip}`"
+            );
+        }
         if self.has_members {
             return format!("check that {lag} reaches 0");
         }
@@ -266,6 +291,12 @@ impl Unread {
             reset(&"latest")
         )
     }
+}
+
+/// Returns whether a consumer finishes its topic's former clusters whenever it starts. Release 0.2.0 has
+/// introduced that.
+pub(crate) fn follows_history(member: &LiveClient) -> bool {
+    member.data.is_some() && member.version.as_ref().is_some_and(|version| !version.starts_with("0.1."))
 }
 
 /// Returns one result for each query.
