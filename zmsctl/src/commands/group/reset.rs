@@ -13,8 +13,10 @@ use crate::{
     error::CommandError,
     ops::{
         backlog::{failures, offsets::broadcast_notice},
-        brokers::endpoint::Endpoint,
-        edits::reset::{OffsetReset, ResetTarget},
+        edits::{
+            reset::{OffsetReset, ResetPlan, ResetTarget},
+            reset_history::ResetRequest,
+        },
         failure_topics::links::{Role, loss::amount},
     },
     output::{
@@ -34,8 +36,7 @@ Examples:
   zmsctl group reset-offsets ledger --to earliest --topic payments
 ";
 
-const COLUMNS: &[&str] = &["partition", "committed", "reset", "end", "lag"];
-const TOPIC_COLUMNS: &[&str] = &["topic", "partition", "committed", "reset", "end", "lag"];
+const COLUMNS: [&str; 5] = ["partition", "committed", "reset", "end", "lag"];
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("target").required(true).args(["to", "shift_by"])))]
@@ -56,7 +57,8 @@ pub(crate) struct ResetArgs {
     /// Reset only this partition. Repeatable.
     #[arg(long = "partition", value_name = "PARTITION")]
     partitions: Vec<i32>,
-    /// Reset the offsets on this cluster instead of the group's.
+    /// Reset only the offsets on this cluster. Without it, a time or `earliest` reaches back to the clusters
+    /// that the topic was on before.
     #[arg(long)]
     cluster: Option<ClusterName>,
     /// Print the new offsets without committing them.
@@ -67,57 +69,57 @@ pub(crate) struct ResetArgs {
 impl ResetArgs {
     pub(crate) async fn run(self, context: &Context) -> Result<View, CommandError> {
         let admin = &context.admin().await?;
-        let timeout = context.timeout();
         let group = admin.group(&self.name).await?;
         if group.broadcast {
             return Err(CommandError::Refused(broadcast_notice(&self.name)));
         }
-        let mut resets = Vec::new();
-        for view in self.selected(&group)? {
-            let cluster = self.cluster.clone().unwrap_or(view.cluster);
-            let client = Endpoint::read(admin, &cluster).await?.admin()?;
-            resets.push(OffsetReset {
-                client,
-                group: self.name.clone(),
-                topic: view.topic,
-                cluster,
-                timeout,
-            });
+        let target = self.to.unwrap_or(ResetTarget::Shift(self.shift_by.unwrap_or_default()));
+        let (mut resets, mut positions, mut has_several_clusters) = (Vec::new(), Vec::new(), false);
+        for meta in &self.selected(&group)? {
+            let is_partial = !self.partitions.is_empty();
+            let request = ResetRequest { context, group: &self.name, meta, target, is_partial };
+            let reset = Box::pin(request.plan(self.cluster.as_ref())).await?;
+            for warning in reset.warnings {
+                note(&format!("warning: {warning}"));
+            }
+            has_several_clusters |= reset.resets.len() > 1;
+            resets.extend(reset.resets);
+            positions.extend(reset.position.map(|position| (meta.topic.clone(), position)));
         }
         self.note_retries(context, &group).await?;
-        let columns = if group.has_several_topics() { TOPIC_COLUMNS } else { COLUMNS };
-        let target = self.to.unwrap_or(ResetTarget::Shift(self.shift_by.unwrap_or_default()));
-        run_blocking(move || {
-            // Every topic is checked before any is changed.
-            let plans =
-                resets.iter().map(|reset| reset.prepare(target, &self.partitions, self.dry_run, note));
+        let clusters: BTreeSet<_> = resets.iter().map(|reset| reset.cluster.to_string()).collect();
+        let (partitions, dry_run) = (self.partitions, self.dry_run);
+        // Every topic is checked before any is changed.
+        let (resets, plans, rows) = run_blocking(move || {
+            let plans = resets.iter().map(|reset| reset.prepare(target, &partitions, dry_run, note));
             let (plans, rows): (Vec<_>, Vec<_>) = plans.collect::<Result<_, _>>()?;
-            for (reset, plan) in resets.iter().zip(&plans).filter(|_| !self.dry_run) {
-                reset.commit(plan)?;
-                if resets.len() > 1 {
-                    note(&format!("the offsets of topic {} are reset", reset.topic));
-                }
-            }
-            let rows = rows.concat();
-            let count = plural(rows.len() as u64, "partition");
-            let result = if self.dry_run {
-                format!("Dry run: nothing was changed. Without --plan, {count} would be reset.")
-            } else {
-                let clusters: BTreeSet<_> = resets.iter().map(|reset| reset.cluster.as_str()).collect();
-                format!(
-                    "Reset {count} of group {} on cluster {}.",
-                    self.name,
-                    Vec::from_iter(clusters).join(" and ")
-                )
-            };
-            let skipped = match rows.iter().filter_map(|row| row["skipped"].as_u64()).sum() {
-                0 => String::new(),
-                count => format!("The reset skips {}.\n", plural(count, "unread record")),
-            };
-            let text = format!("{}{skipped}{result}\n", table(columns, &rows));
-            Ok(View::Report { value: Value::Array(rows), text, failure: None })
+            Ok((resets, plans, rows.concat()))
         })
-        .await
+        .await?;
+        if !dry_run {
+            for (topic, position) in &positions {
+                admin.set_position(topic, &self.name, position).await?;
+            }
+            run_blocking(move || commit(&resets, &plans)).await?;
+        }
+        let count = plural(rows.len() as u64, "partition");
+        let result = if dry_run {
+            format!("Dry run: nothing was changed. Without --plan, {count} would be reset.")
+        } else {
+            format!(
+                "Reset {count} of group {} on cluster {}.",
+                self.name,
+                Vec::from_iter(clusters).join(" and ")
+            )
+        };
+        let skipped = match rows.iter().filter_map(|row| row["skipped"].as_u64()).sum() {
+            0 => String::new(),
+            count => format!("The reset skips {}.\n", plural(count, "unread record")),
+        };
+        let keys = [group.has_several_topics().then_some("topic"), has_several_clusters.then_some("cluster")];
+        let columns: Vec<_> = keys.into_iter().flatten().chain(COLUMNS).collect();
+        let text = format!("{}{skipped}{result}\n", table(&columns, &rows));
+        Ok(View::Report { value: Value::Array(rows), text, failure: None })
     }
 
     /// Waiting retries have offsets of their own, so they reach the handler whatever the reset skips or
@@ -155,4 +157,15 @@ impl ResetArgs {
             None => Ok(group.per_topic()),
         }
     }
+}
+
+/// Reports each commit if there are several, because a later one may fail.
+fn commit(resets: &[OffsetReset], plans: &[ResetPlan]) -> Result<(), CommandError> {
+    for (reset, plan) in resets.iter().zip(plans) {
+        reset.commit(plan)?;
+        if resets.len() > 1 {
+            note(&format!("the offsets of topic {} are reset on cluster {}", reset.topic, reset.cluster));
+        }
+    }
+    Ok(())
 }

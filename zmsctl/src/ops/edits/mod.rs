@@ -6,6 +6,7 @@ pub(crate) mod group_edit;
 pub(crate) mod import;
 pub(crate) mod ownership;
 pub(crate) mod reset;
+pub(crate) mod reset_history;
 pub(crate) mod standby;
 pub(crate) mod topic_creation;
 pub(crate) mod topic_edit;

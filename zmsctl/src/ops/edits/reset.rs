@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
 
 use serde_json::{Value, json};
-use zms_core::{consumer::start_offset::unread_offsets, text::escaped};
+use zms_core::{consumer::start_offset::unread_offsets, routing::history::ResetFacts, text::escaped};
 use zms_sdk_client::{
     ClusterName, GroupName, TopicName,
     consumer::ConsumeFrom,
@@ -92,7 +92,7 @@ impl ResetTarget {
 }
 
 /// Each selected partition with its new offset and its log range.
-type ResetPlan = Vec<(i32, i64, LogRange)>;
+pub(crate) type ResetPlan = Vec<(i32, i64, LogRange)>;
 
 /// Resets one group's offsets on one cluster. All methods block.
 pub(crate) struct OffsetReset {
@@ -101,6 +101,8 @@ pub(crate) struct OffsetReset {
     pub(crate) topic: TopicName,
     pub(crate) cluster: ClusterName,
     pub(crate) timeout: Duration,
+    /// The offsets of a reset across clusters, which replace those of the target.
+    pub(crate) planned: Option<Vec<i64>>,
 }
 
 impl OffsetReset {
@@ -126,11 +128,15 @@ impl OffsetReset {
         });
         let committed = committed.map_err(|error| self.failed("cannot read its committed offsets", error))?;
         let committed: BTreeMap<i32, i64> = committed.iter().map(|at| (at.partition, at.offset)).collect();
-        let plan = self.plan(target, partitions, &committed, warn)?;
+        let mut plan = self.plan(target, partitions, &committed, warn)?;
+        for ((_, offset, _), planned) in plan.iter_mut().zip(self.planned.iter().flatten()) {
+            *offset = *planned;
+        }
         let row = |(partition, reset, log): &(i32, i64, LogRange)| {
             let unread = unread_offsets(committed.get(partition).copied(), log.low..log.high);
             json!({
                 "topic": self.topic.as_str(),
+                "cluster": self.cluster.as_str(),
                 "partition": partition,
                 "committed": committed.get(partition),
                 "reset": reset,
@@ -142,6 +148,17 @@ impl OffsetReset {
         };
         let rows: Vec<Value> = plan.iter().map(row).collect();
         Ok((plan, rows))
+    }
+
+    /// Returns where `target` lies in this cluster's logs.
+    pub(crate) fn facts(&self, target: ResetTarget) -> Result<ResetFacts, CommandError> {
+        let topic = self.client.topic(&self.topic, self.timeout);
+        if topic.map_err(|error| self.failed("cannot look up the topic", error))?.is_none() {
+            return Ok(ResetFacts::default());
+        }
+        let plan = self.plan(target, &[], &BTreeMap::new(), |_| ())?;
+        let (offsets, logs) = plan.into_iter().map(|(_, offset, log)| (offset, log.low..log.high)).unzip();
+        Ok(ResetFacts { logs, offsets })
     }
 
     fn plan(
