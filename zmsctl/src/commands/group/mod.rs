@@ -6,6 +6,7 @@ mod lag_totals;
 mod link_args;
 mod list;
 mod reset;
+mod switch;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
@@ -129,6 +130,10 @@ pub(crate) struct SetArgs {
     /// Switch the group to this cluster after a manual switch of its topic. Refused unless the topic is on it.
     #[arg(long)]
     cluster: Option<ClusterName>,
+    /// Give up the group's unread records on the clusters that its topic was on before. Its consumers
+    /// otherwise wait for those clusters, even if they do not respond.
+    #[arg(long, requires = "cluster")]
+    accept_loss: bool,
     #[command(flatten)]
     gate: GrayReleaseChangeArgs,
     #[command(flatten)]
@@ -257,7 +262,13 @@ impl SetArgs {
         };
         self.prepare_links(context, &admin, |group| edit(group, &[])).await?;
         let change = |group: &mut GroupMeta| edit(group, &self.unset_consumer);
+        if self.cluster.is_some() && !self.accept_loss && self.force.safety() == Safety::Checked {
+            Box::pin(switch::refuse_losses(context, &self.name, change)).await?;
+        }
         let edited = GroupEdit::perform(&admin, &self.name, self.force.safety(), change).await?;
+        if self.accept_loss {
+            admin.give_up_former_clusters(&self.name).await?;
+        }
         let group = &edited.after;
         if edited.needs_restart() {
             if !members.as_ref().is_ok_and(Vec::is_empty) {
@@ -266,6 +277,8 @@ impl SetArgs {
                     self.name
                 ));
             }
+        } else if self.accept_loss {
+            note(&format!("consumers of {} leave their backlog on other clusters unread", self.name));
         } else if cluster.is_some() {
             note(&format!(
                 "running consumers of {} finish their backlog on the current cluster, then read from {}",

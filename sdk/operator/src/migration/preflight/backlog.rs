@@ -118,7 +118,8 @@ async fn offsets_at(context: &Context<'_>, timestamp_ms: i64) -> HashMap<usize, 
     offsets.into_iter().flatten().filter_map(indexed).collect()
 }
 
-/// A broadcast instance or standalone reader that stores its offsets under `name` finishes the source only if it is running.
+/// A broadcast instance or standalone reader that stores its offsets under `name` finishes the source when it
+/// runs. Release 0.1.5 does so only during the migration, and the commits do not tell the release.
 async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Option<Check> {
     // An instance counts as plain until one has registered, as after a restore of the registry. No restart
     // would make it finish the source.
@@ -132,13 +133,16 @@ async fn reader(context: &Context<'_>, name: &str, ends: &[PartitionEnds]) -> Op
         Ok(false) => return None,
         Ok(true) if owner(context, name).is_some_and(|group| !context.is_running(group)) => {
             let detail = format!(
-                "the broadcast instance {name} is stopped, and would never receive its unread records on {source}"
+                "the broadcast instance {name} is stopped, and with release 0.1 would never receive its unread \
+                 records on {source}"
             );
             Check::block(NAME, detail, remedy).unless_accepted(Risk::StrandedConsumers)
         }
         Ok(true) => Check::warn(
             NAME,
-            format!("{name} has unread records on {source}, and receives them only if it is running"),
+            format!(
+                "{name} has unread records on {source}, and with release 0.1 receives them only if it is running"
+            ),
             remedy,
         ),
         Err(error) => unreadable(NAME, &format!("the backlog of {name}"), source, &error),

@@ -81,8 +81,9 @@ async fn without_copy(context: &Context<'_>) -> Check {
     let retained = retained(context, source).await;
     let amount =
         retained.as_ref().map_or_else(|_| "all retained records".to_owned(), |count| records(*count));
-    let detail =
-        format!("{amount} will stay on {source}, and a new group on {target} cannot read that history");
+    let detail = format!(
+        "{amount} will stay on {source}, so a new group cannot read that history from {target} alone"
+    );
     match retained {
         Ok(0) => Check::pass(NAME, format!("{source} retains no records, so no history stays behind")),
         _ if is_compacted(context) => Check::block(
@@ -96,8 +97,12 @@ async fn without_copy(context: &Context<'_>) -> Check {
             if !context.clusters.capabilities(source).await.history_copy
                 || !context.clusters.capabilities(target).await.history_copy =>
         {
-            Check::warn(NAME, detail, "if a new group needs the history, run it before the migration")
-                .because(Cause::HistoryStays)
+            Check::warn(
+                NAME,
+                detail,
+                format!("keep the topic on {source} for as long as a new group needs it"),
+            )
+            .because(Cause::HistoryStays)
         }
         Ok(_) => {
             Check::warn(NAME, detail, Remedy::CopyHistory { is_optional: true }).because(Cause::HistoryStays)

@@ -73,11 +73,12 @@ impl TailArgs {
             Start::All(from) => from,
         };
         if from != ConsumeFrom::Latest
+            && self.to_end
             && let Some(last) =
                 context.migration_history(topic).await?.moves.iter().rfind(|it| it.from != it.to)
         {
             note(&format!(
-                "topic {topic} was migrated from cluster {}; messages from before then are shown only if they were copied",
+                "topic {topic} was migrated from cluster {}; --to-end shows messages from before then only if they were copied",
                 last.from
             ));
         }
