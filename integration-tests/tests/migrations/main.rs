@@ -14,6 +14,7 @@ mod java_kafka_interop;
 mod java_zms;
 mod managed;
 mod manual_switch;
+mod one_history;
 mod pools;
 mod preflight;
 mod preflight_access;

@@ -1,0 +1,51 @@
+//! Manual switches, for groups that are stopped or cannot reach the old cluster.
+
+use zms_integration_tests::{cli::assert_contains, wait::await_that};
+use zms_sdk::Zms;
+
+use super::topic::Topic;
+
+/// The group is stopped, and has ten messages on `a` and five on `b`.
+fn switched() -> Topic {
+    let topic = Topic::new("");
+    topic.fixture.create(topic.fixture.target(), "--cluster b");
+    topic.fixture.done("group add $T --topic $T");
+    topic.send(10);
+    topic.switch("b");
+    topic.send(5);
+    topic
+}
+
+#[test]
+fn a_stopped_group_finishes_the_old_cluster_when_it_starts() {
+    let topic = switched();
+    assert_contains(&topic.fixture.run("group set $T --cluster b").expect(0).stderr, "start its consumers");
+    assert_contains(&topic.lag(), "total lag 15");
+    topic.switch("a");
+    topic.fixture.done("group set $T --cluster a");
+    topic.send(5);
+    topic.read(Zms::subscribe).expect(0..20);
+    assert_contains(&topic.lag(), "total lag 0");
+}
+
+#[test]
+fn a_group_waits_for_a_dead_cluster_until_an_operator_accepts_the_loss() {
+    let topic = switched();
+    topic.fixture.done("group set $T --cluster b");
+    topic.way_to_a().cut();
+    let reader = topic.read(Zms::subscribe);
+    await_that("the health names the cluster", || reader.waits_for("a"));
+    topic.fixture.done("group set $T --cluster b --accept-loss");
+    await_that("the new messages are handled", || reader.calls.finished().len() == 5);
+    reader.stop().assert_once(10..15);
+}
+
+#[test]
+fn a_switch_that_would_strand_the_backlog_of_a_java_consumer_is_refused() {
+    let topic = switched();
+    topic.fixture.register("/zms/consumergroup/$T/127.0.0.1||java||1.0.0||2026-01-01T00:00:00.000||1", "");
+    let refusal = topic.fixture.run("group set $T --cluster b").expect(5).stderr;
+    assert_contains(&refusal, "10 unread records");
+    assert_contains(&refusal, "--accept-loss");
+    topic.fixture.done("group set $T --cluster b --accept-loss");
+}
