@@ -21,11 +21,11 @@ pub enum LogIds {
 pub struct ListedLog {
     /// The log id.
     pub id: String,
-    /// What the partition's broker has shown of it.
+    /// The result of checking the log against its broker.
     pub state: LogState,
 }
 
-/// What a broker has shown of a listed log.
+/// The result of checking a listed log against its broker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogState {
     /// The broker was not asked or has not responded, so it may have another log by now.

@@ -17,7 +17,7 @@ use crate::engine::{ListedLog, LogState};
 pub(crate) enum TopicCopy {
     /// Kafka gives each topic a random id when it creates it.
     Identified(TopicId),
-    /// What the registry knows, for brokers without topic ids, and the ids that the engine has listed.
+    /// For brokers without topic ids: the copy's name, and the log ids that the engine has listed.
     Named(CopyName, Arc<BTreeMap<i32, String>>),
 }
 

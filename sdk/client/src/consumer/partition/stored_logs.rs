@@ -1,4 +1,4 @@
-//! What a group's commits say about the offsets that its service stores.
+//! The commit metadata of a group whose service stores its own offsets.
 
 use std::collections::BTreeMap;
 

@@ -39,14 +39,14 @@ pub(super) struct Logs {
 struct Reading {
     /// `None` for a log that has had no record yet.
     landmarks: HashMap<i32, Option<Landmark>>,
-    /// What fetchers have found, and the table may lack.
+    /// The fetchers' results that have not been saved to the table yet.
     unsaved: BTreeMap<i32, Option<Landmark>>,
     /// The queues of recreated logs, for which the table must learn of the group's first commit.
     restarting: BTreeMap<i32, String>,
     replaced: BTreeSet<i32>,
 }
 
-/// What a broker has shown of one queue.
+/// The result of checking one queue on its broker.
 struct Finding {
     log: LogRange,
     is_replaced: bool,
