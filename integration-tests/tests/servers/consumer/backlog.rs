@@ -27,6 +27,9 @@ const WIDE: Shape = Shape {
     handler_time: Duration::from_millis(1),
 };
 
+/// The default of `max_buffered_bytes`.
+const BUFFER_BYTES: u64 = 64 << 20;
+
 /// A topic with a backlog on the cluster `a`, and a group.
 struct Site {
     source: KafkaCluster,
@@ -50,10 +53,11 @@ impl Site {
         program.start(self.deployment.connect_string(), self.group.as_str(), shape.handler_time)
     }
 
-    fn assert_fetched_once(&self) {
+    /// `revoked` is the most that revocations can have discarded, in bytes.
+    fn assert_fetched_once(&self, revoked: u64) {
         let fetched = self.source.traffic().of(ApiKey::FETCH).response_bytes;
         println!("{fetched} bytes were fetched for a backlog of {}", self.stored_bytes);
-        assert!(fetched <= self.stored_bytes / 5 * 6);
+        assert!(fetched <= self.stored_bytes / 5 * 6 + revoked);
     }
 }
 
@@ -89,7 +93,8 @@ fn a_wide_backlog_is_handled_once_while_members_join_and_the_topic_migrates() {
     });
     block_on(members.await_handled(total));
     assert_eq!(members.finish(), total);
-    site.assert_fetched_once();
+    // The members may join in one rebalance or in three. Each takes its share of the others' full buffers.
+    site.assert_fetched_once((1..=3).map(|others| others * BUFFER_BYTES / (others + 1)).sum());
 }
 
 #[test]
@@ -107,7 +112,7 @@ fn compressed_backlogs_of_up_to_200_partitions_are_fetched_once_and_in_turns() {
         block_on(members.await_handled(TURN * u64::from(partitions.unsigned_abs())));
         assert_eq!(members.partitions_served(), usize::try_from(partitions).unwrap());
         block_on(members.await_handled(backlog.messages()));
-        site.assert_fetched_once();
+        site.assert_fetched_once(0);
         assert_eq!(members.finish(), backlog.messages());
     }
 }
