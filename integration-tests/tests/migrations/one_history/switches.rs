@@ -49,3 +49,24 @@ fn a_switch_that_would_strand_the_backlog_of_a_java_consumer_is_refused() {
     assert_contains(&refusal, "--accept-loss");
     topic.fixture.done("group set $T --cluster b --accept-loss");
 }
+
+#[test]
+fn a_stopped_group_is_switched_with_its_backlog_only_if_its_commits_are_those_of_this_release() {
+    let topic = Topic::new("");
+    topic.fixture.create(topic.fixture.target(), "--cluster b");
+    topic.fixture.done("group add $T --topic $T");
+    topic.send(4);
+    topic.read(Zms::subscribe).expect(0..4);
+    topic.send(6);
+    topic.fixture.done("group add $T-java --topic $T");
+    // Like ZMS's consumers, this command commits without metadata.
+    topic.fixture.done("group reset-offsets $T-java --to earliest");
+    topic.switch("b");
+
+    assert_contains(
+        &topic.fixture.run("group set $T-java --cluster b").expect(5).stderr,
+        "10 unread records",
+    );
+    topic.fixture.done("group set $T --cluster b");
+    topic.read(Zms::subscribe).expect(4..10);
+}

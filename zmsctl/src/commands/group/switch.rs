@@ -8,8 +8,8 @@ use crate::{
     error::CommandError,
     ops::{
         backlog::{
-            history::GroupHistory,
-            stranded::{Query, follows_history, search},
+            history::{GroupHistory, follows_history},
+            stranded::{Query, search},
         },
         edits::group_edit::GroupEdit,
     },
@@ -28,15 +28,16 @@ pub(super) async fn refuse_losses(
     else {
         return Ok(());
     };
-    let has_other_consumers = !admin.members(name).await?.iter().all(follows_history);
-    let mut queries = Vec::new();
+    let (mut queries, mut has_other_consumers) = (Vec::new(), false);
     for meta in after.per_topic() {
         let Some(left) = before.for_topic(&meta.topic).map(|it| it.cluster).filter(|it| *it != meta.cluster)
         else {
             continue;
         };
         let history = GroupHistory::read(admin, (name, &meta), admin.migration(&meta.topic).await?).await?;
-        if has_other_consumers || history.is_none_or(|history| !history.includes(&left)) {
+        let follows = follows_history(admin, (name, &meta), &left, context.timeout()).await;
+        has_other_consumers |= !follows;
+        if !follows || history.is_none_or(|history| !history.includes(&left)) {
             let topic_cluster = meta.cluster.clone();
             queries.push(Query { cluster: left, group: name.clone(), meta, topic_cluster });
         }
@@ -50,12 +51,12 @@ pub(super) async fn refuse_losses(
         return Ok(());
     }
     let reason = if has_other_consumers {
-        "ZMS's Java consumers and those of release 0.1 may leave them there"
+        "its consumers may be ZMS's or those of release 0.1, which would leave them there"
     } else {
         "another tool has switched the topic, so a consumer that restarts would leave them there"
     };
     Err(CommandError::Refused(format!(
-        "{}; {reason}; nothing was changed. Let the group read them first, or add --accept-loss",
+        "{}; {reason}; nothing was changed. Start its consumers and let them read those records, or add --accept-loss",
         problems.join("; ")
     )))
 }

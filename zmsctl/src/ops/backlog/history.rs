@@ -1,15 +1,17 @@
 //! A group's place in the history of its topic, as its members find it when they start.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use zms_core::{
+    consumer::commit_metadata::CommitContext,
     migration::{ActiveMigration, Record},
     routing::history::{LogFacts, MustRead, Next, OffsetStore, Reader, Stay, TopicHistory},
 };
-use zms_sdk_client::{ClusterName, GroupName, consumer::ConsumeFrom};
-use zms_sdk_operator::admin::{Admin, AdminError, GroupMeta};
+use zms_sdk_client::{ClusterName, GroupName, consumer::ConsumeFrom, engine::CommittedOffset};
+use zms_sdk_operator::admin::{Admin, AdminError, GroupMeta, LiveClient};
 
-use crate::time;
+use super::offsets::retry_coordinator_lookup;
+use crate::{context::run_blocking, error::CommandError, ops::brokers::endpoint::Endpoint, time};
 
 /// The stays of one topic, up to the one on a group's cluster.
 #[derive(Debug, Clone)]
@@ -49,4 +51,46 @@ impl GroupHistory {
         let reader = Reader::new(OffsetStore::Group, self.consume_from, &self.nodes);
         Ok(self.history.locate(self.current, &reader, facts)?.steps(&self.history, self.current))
     }
+}
+
+/// Returns whether the group's consumers are known to finish the cluster `former` whenever they start, as
+/// those of release 0.2.0 and later do. Only its commits show that for a stopped group, and one that has never
+/// committed is new.
+pub(crate) async fn follows_history(
+    admin: &Admin,
+    (group, meta): (&GroupName, &GroupMeta),
+    former: &ClusterName,
+    timeout: Duration,
+) -> bool {
+    let is_recent_member = |member: &LiveClient| {
+        member.data.is_some() && member.version.as_ref().is_some_and(|version| !version.starts_with("0.1."))
+    };
+    let is_recent_commit =
+        |it: &CommittedOffset| CommitContext::decode(it.offset, &it.metadata).cluster.is_some();
+    let Ok(members) = admin.members(group).await else { return false };
+    if !members.is_empty() {
+        return members.iter().all(is_recent_member);
+    }
+    for cluster in [former, &meta.cluster] {
+        let Ok(commits) = commits_on(admin, (group, meta), cluster, timeout).await else { return false };
+        if !commits.is_empty() {
+            return commits.iter().any(is_recent_commit);
+        }
+    }
+    true
+}
+
+async fn commits_on(
+    admin: &Admin,
+    (group, meta): (&GroupName, &GroupMeta),
+    cluster: &ClusterName,
+    timeout: Duration,
+) -> Result<Vec<CommittedOffset>, CommandError> {
+    let client = Endpoint::of(admin, cluster, &admin.connectable_cluster(cluster).await?)?.admin()?;
+    let (group, topic) = (group.clone(), meta.topic.clone());
+    run_blocking(move || {
+        let commits = retry_coordinator_lookup(timeout, || client.committed(&group, &topic, timeout));
+        commits.map_err(|error| CommandError::Other(error.to_string()))
+    })
+    .await
 }

@@ -16,14 +16,14 @@ use zms_sdk_client::{
     engine::{ClusterAdmin, EngineError, LogRange},
     producer::FailureKind,
 };
-use zms_sdk_operator::admin::{ClusterMeta, GrayRelease, GroupMeta, LiveClient, TopicMeta};
+use zms_sdk_operator::admin::{ClusterMeta, GrayRelease, GroupMeta, TopicMeta};
 
 use self::migrated::{MigratedEnds, read_migrated_ends};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
     ops::{
-        backlog::{offset_reader::OffsetReader, offsets::GroupOffsets},
+        backlog::{history::follows_history, offset_reader::OffsetReader, offsets::GroupOffsets},
         brokers::endpoint::Endpoint,
     },
     text::{first_few, plural},
@@ -201,7 +201,7 @@ impl Unread {
     pub(crate) async fn check_history(&mut self, context: &Context, timeout: Duration) {
         let Query { cluster, group, meta, .. } = &self.query;
         let Ok(admin) = context.admin().await else { return };
-        let follows = admin.members(group).await.is_ok_and(|members| members.iter().all(follows_history));
+        let follows = follows_history(&admin, (group, meta), cluster, timeout).await;
         let unfinished = OffsetReader::new(admin, timeout).unfinished_clusters((group, meta)).await;
         self.comes_first = follows && unfinished.is_ok_and(|clusters| clusters.contains(cluster));
     }
@@ -291,12 +291,6 @@ impl Unread {
             reset(&"latest")
         )
     }
-}
-
-/// Returns whether a consumer finishes its topic's former clusters whenever it starts. Release 0.2.0 has
-/// introduced that.
-pub(crate) fn follows_history(member: &LiveClient) -> bool {
-    member.data.is_some() && member.version.as_ref().is_some_and(|version| !version.starts_with("0.1."))
 }
 
 /// Returns one result for each query.
