@@ -63,8 +63,9 @@ pub struct PastCutoverOffsets {
 }
 
 impl History {
-    /// The maximum number of migrations kept, and that of switches.
-    pub const MAX_MOVES: usize = 8;
+    /// The maximum number of migrations kept, and that of switches. Readers miss the records of a forgotten
+    /// stay, so this covers two months of nightly moves.
+    pub const MAX_MOVES: usize = 64;
     /// The maximum encoded size. The latest migration is kept even if it is larger.
     pub const MAX_BYTES: usize = 128 * 1024;
 

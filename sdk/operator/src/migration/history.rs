@@ -15,7 +15,7 @@ pub struct PastMigration {
     pub outcome: PastOutcome,
     /// The end time in milliseconds since the Unix epoch, by the coordinator's clock.
     pub ended_at_ms: u64,
-    /// The source. Known for the latest migration and for the last eight completed ones.
+    /// The source. Known for the latest migration and for the completed ones that the registry remembers.
     pub from: Option<ClusterName>,
     /// The target. Known whenever [`from`](Self::from) is.
     pub to: Option<ClusterName>,
