@@ -130,6 +130,24 @@ fn stored_offsets_survive_the_removal_of_a_broker_and_the_loss_of_either_store()
 }
 
 #[test]
+fn an_emptied_database_is_rebuilt_from_where_the_service_began() {
+    on_each_version(|version| {
+        let site = Site::on(shared(version));
+        site.serve(async |zms| {
+            site.fill(zms, 0, 0..10).await;
+            let handled = Recorder::new();
+            let _member = join(&handled, zms.subscribe(&site.name)).await;
+            await_last(&handled, &(0..10)).await;
+        });
+        for end in [20, 30] {
+            let service = Bookings::default();
+            service.run(&site, 0, end - 10..end);
+            service.booked.assert_once(10..end);
+        }
+    });
+}
+
+#[test]
 fn running_and_stopped_readers_get_all_of_a_recreated_topic_under_a_new_id() {
     on_each_version(|version| {
         let cluster = shared(version);

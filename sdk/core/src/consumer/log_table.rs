@@ -68,6 +68,10 @@ pub struct QueueLog {
     /// retirement, because the brokers may then have kept the commits for that one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restarted: Option<BTreeSet<String>>,
+    /// The offset at which each group that stores its own offsets first began this log. A group is entered
+    /// once it has handled a record.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub began: BTreeMap<String, i64>,
 }
 
 /// A record that a log is known to have had. It is the oldest one, because a promoted slave may lack newer
@@ -127,8 +131,9 @@ impl LogTable {
                 id = format!("{:032x}-{partition}", hash(FNV_BASIS, &format!("{id}/{queue}")));
             }
             let former = self.queues.remove(queue).map_or_default(|log| [log.former, vec![log.id]].concat());
-            let restarted = restarted.cloned();
-            let log = QueueLog { id, named_ms: now_ms, retirements, former, landmark: None, restarted };
+            let (restarted, began) = (restarted.cloned(), BTreeMap::new());
+            let log =
+                QueueLog { id, named_ms: now_ms, retirements, former, landmark: None, restarted, began };
             self.queues.insert(queue.clone(), log);
         }
     }
@@ -166,6 +171,9 @@ impl QueueLog {
         self.landmark = self.landmark.into_iter().chain(other.landmark).min();
         if let Some(groups) = &other.restarted {
             self.restarted.get_or_insert_default().extend(groups.iter().cloned());
+        }
+        for (group, &theirs) in &other.began {
+            self.began.entry(group.clone()).and_modify(|own| *own = theirs.min(*own)).or_insert(theirs);
         }
     }
 }
@@ -233,6 +241,7 @@ mod tests {
         first.log_mut("a").unwrap().restarted = Some(["billing".to_owned()].into());
         second.replace(7, copy(0), &queues("a"));
         second.log_mut("b").unwrap().landmark = Some(Landmark { offset: 0, stored_ms: 1 });
+        second.log_mut("b").unwrap().began = [("billing".to_owned(), 3)].into();
         renumbered.name(9, copy(0), &queues("b a"));
         let merged = |copies: [&LogTable; 4]| {
             let mut table = LogTable::default();
@@ -252,10 +261,11 @@ mod tests {
         ids(&mut table, 0, "a");
         table.replace(6, copy(0), &queues("a"));
         table.log_mut("a").unwrap().landmark = Some(Landmark { offset: 3, stored_ms: 4 });
+        table.log_mut("a").unwrap().began = [("billing".to_owned(), 3)].into();
         let stored = concat!(
             r#"{"queues":{"a":{"id":"404c508b313823a0342e27e9c6cd784e-0","namedMs":6,"retirements":0,"#,
             r#""former":["40859695ed81c6d5f585754db8fc7fdf-0"],"landmark":{"offset":3,"storedMs":4},"#,
-            r#""restarted":[]}}}"#
+            r#""restarted":[],"began":{"billing":3}}}}"#
         );
         assert_eq!(serde_json::to_string(&table).unwrap(), stored);
         assert_eq!(serde_json::from_str::<LogTable>(stored).unwrap(), table);

@@ -117,6 +117,8 @@ impl Lookup {
     fn read_with(&self, client: &dyn ConsumerControl, results: &Results) -> Result<LogFacts, LookupFailure> {
         let Some(topic) = client.topic_metadata(REQUEST_TIMEOUT)? else { return Ok(LogFacts::default()) };
         let partitions: Vec<i32> = (0..topic.partitions).collect();
+        // On RocketMQ, the table of log ids also says where the service began each log.
+        let copy = self.store.as_ref().map(|_| self.copy(client, topic.id, &partitions)).transpose()?;
         let commits = client.committed(&partitions, REQUEST_TIMEOUT)?;
         // A partition without a leader must not keep the others from starting.
         let logs = client.log_ranges(&partitions, REQUEST_TIMEOUT).map(BTreeMap::from_iter).ok();
@@ -127,8 +129,7 @@ impl Lookup {
             reached: commits.iter().filter_map(|it| HistoryWords::decode(&it.metadata, None).stay).collect(),
             is_stored: false,
         };
-        if let Some(store) = &self.store {
-            let copy = self.copy(client, topic.id, &partitions)?;
+        if let Some((store, copy)) = self.store.as_ref().zip(copy) {
             let logs = AssignmentChange::new(AssignmentKind::Assigned, &self.origin(), &copy, partitions);
             let rows = self.ask(store, &logs, results)?;
             let behind = apply_rows(&mut facts, &commits, &logs, &rows);

@@ -15,7 +15,7 @@ use zms_core::consumer::commit_metadata::GroupStart;
 
 use super::{lease::Lease, shared::Shared};
 use crate::{
-    engine::{EngineError, FailureKind},
+    engine::{CommittedOffset, EngineError, FailureKind},
     rocketmq::error::failure,
 };
 
@@ -34,8 +34,8 @@ impl CommitOrder {
     }
 }
 
-/// A partition, its offset, and its lease if the consumer is a group member.
-pub(super) type PartitionCommit = (i32, i64, Option<Arc<Lease>>);
+/// A partition's offset, and its lease if the consumer is a group member.
+pub(super) type PartitionCommit = (CommittedOffset, Option<Arc<Lease>>);
 
 pub(super) struct Commit {
     number: u64,
@@ -57,7 +57,8 @@ impl Commit {
         if let Some(start) = self.group_start {
             shared.write_group_start(start).await;
         }
-        let commit = async |(partition, offset, lease): PartitionCommit| {
+        let commit = async |(commit, lease): PartitionCommit| {
+            let CommittedOffset { partition, offset, .. } = commit;
             let mut last = shared.commit_order.turn(partition).await;
             if *last > self.number {
                 return Ok(None);
@@ -69,10 +70,12 @@ impl Commit {
             let (queue, broker) = shared.locate(partition, lease.as_deref()).await?;
             broker.group(&shared.group).commit(&queue.topic, queue.queue.id, offset).await?;
             shared.progress.record_commit(partition, &broker, offset);
-            Ok(Some(partition))
+            Ok(Some(commit))
         };
         let results = join_all(self.offsets.into_iter().map(commit)).await;
-        shared.note_commits(&results.iter().flatten().flatten().copied().collect::<Vec<_>>()).await;
+        let committed: Vec<_> = results.iter().flatten().flatten().cloned().collect();
+        shared.note_commits(&committed.iter().map(|it| it.partition).collect::<Vec<_>>()).await;
+        shared.note_starts(&committed).await;
         results.into_iter().try_for_each(|result| result.map(drop))
     }
 }

@@ -29,7 +29,7 @@ impl RocketMqConsumer {
     pub(super) fn prepare_commit(&self, offsets: &[CommittedOffset]) -> Result<Commit, EngineError> {
         let with_lease = |commit: &CommittedOffset| match self.lease(commit.partition) {
             None if self.membership.is_some() => Err(not_owned(commit.partition)),
-            lease => Ok((commit.partition, commit.offset, lease)),
+            lease => Ok((commit.clone(), lease)),
         };
         let commits = offsets.iter().map(with_lease).collect::<Result<_, _>>()?;
         Ok(Commit::new(&self.shared, commits, self.shared.group_start.unwritten(offsets)))
@@ -152,6 +152,9 @@ impl ConsumerControl for RocketMqConsumer {
             // The group's start matters only to a partition without a commit.
             if (1..partitions.len()).contains(&commits.len()) {
                 commits[0].metadata = self.shared.read_group_start().await;
+            }
+            for commit in &mut commits {
+                self.shared.add_start(commit);
             }
             Ok(commits)
         })

@@ -14,13 +14,16 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tracing::{debug, warn};
 use zms_core::{
-    consumer::log_table::{CopyName, Landmark, LogTable},
+    consumer::{
+        commit_metadata::{HistoryWords, StoredProgress},
+        log_table::{CopyName, Landmark, LogTable},
+    },
     text::escaped,
 };
 
 use super::{lease::Lease, retry_queue, shared::Shared};
 use crate::{
-    engine::{EngineError, ListedLog, LogIds, LogRange, LogState},
+    engine::{CommittedOffset, EngineError, ListedLog, LogIds, LogRange, LogState},
     rocketmq::{
         broker::{Broker, Pull},
         log_store::{Synced, now_ms, queue_name, queue_names, within},
@@ -44,6 +47,15 @@ struct Reading {
     /// The queues of recreated logs, for which the table must learn of the group's first commit.
     restarting: BTreeMap<i32, String>,
     replaced: BTreeSet<i32>,
+    starts: BTreeMap<i32, LogStart>,
+}
+
+/// Where the group first began one log, which commits on Kafka have in their metadata.
+struct LogStart {
+    queue: String,
+    log_id: String,
+    /// `None` unless the table has it.
+    began: Option<i64>,
 }
 
 /// The result of checking one queue on its broker.
@@ -158,6 +170,8 @@ impl Shared {
             };
             if state != LogState::Unchecked {
                 reading.landmarks.insert(partition, log.landmark);
+                let (log_id, began) = (log.id.clone(), log.began.get(&self.group).copied());
+                reading.starts.insert(partition, LogStart { queue: queue.clone(), log_id, began });
             }
             if state == (LogState::Recreated { outdates_commit: true }) {
                 reading.restarting.insert(partition, queue);
@@ -243,6 +257,42 @@ impl Shared {
         }
     }
 
+    /// Enters in the table where a service with stored offsets first began the logs of these commits.
+    pub(super) async fn note_starts(&self, commits: &[CommittedOffset]) {
+        let unnoted = |commit: &CommittedOffset| {
+            let reading = self.logs.reading.lock();
+            let start = reading.starts.get(&commit.partition).filter(|start| start.began.is_none())?;
+            let StoredProgress { began, handled } =
+                HistoryWords::decode(&commit.metadata, Some(&start.log_id)).stored?;
+            (handled > began).then(|| (commit.partition, start.queue.clone(), began))
+        };
+        let starts: Vec<_> = commits.iter().filter_map(unnoted).collect();
+        if starts.is_empty() {
+            return;
+        }
+        let mut table = self.logs.table.lock().await;
+        for (_, queue, began) in &starts {
+            if let Some(log) = table.log_mut(queue) {
+                log.began.entry(self.group.clone()).or_insert(*began);
+            }
+        }
+        if self.save_logs(&mut table).await {
+            let mut reading = self.logs.reading.lock();
+            for (partition, _, began) in starts {
+                reading.starts.entry(partition).and_modify(|start| start.began = Some(began));
+            }
+        }
+    }
+
+    /// Adds to a commit's metadata where the group first began its log, if the table says so.
+    pub(super) fn add_start(&self, commit: &mut CommittedOffset) {
+        let reading = self.logs.reading.lock();
+        if let Some(LogStart { log_id, began: Some(began), .. }) = reading.starts.get(&commit.partition) {
+            let stored = Some(StoredProgress { began: commit.offset.min(*began), handled: commit.offset });
+            HistoryWords { stored, ..HistoryWords::default() }.append_to(&mut commit.metadata, log_id);
+        }
+    }
+
     /// Returns whether any store has the table.
     async fn save_logs(&self, table: &mut LogTable) -> bool {
         let Synced { registry, name_servers, .. } = self.cluster.sync_logs(&self.topic, table).await;
@@ -268,6 +318,7 @@ impl Shared {
             reading.unsaved.remove(partition);
             reading.restarting.remove(partition);
             reading.replaced.remove(partition);
+            reading.starts.remove(partition);
         }
     }
 
