@@ -102,6 +102,10 @@ impl ConsumerControl for FakeClient {
         Ok(None)
     }
 
+    fn keeps_commit_metadata(&self) -> bool {
+        true
+    }
+
     fn ownership_deadline(&self, _: i32) -> Option<Arc<OwnershipDeadline>> {
         None
     }

@@ -117,6 +117,10 @@ impl ConsumerControl for FakeControl {
         Ok(None)
     }
 
+    fn keeps_commit_metadata(&self) -> bool {
+        true
+    }
+
     fn ownership_deadline(&self, _: i32) -> Option<Arc<OwnershipDeadline>> {
         None
     }

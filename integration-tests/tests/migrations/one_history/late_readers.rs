@@ -68,6 +68,31 @@ fn a_seek_reaches_the_records_before_a_migration() {
 }
 
 #[test]
+fn the_next_owner_of_a_partition_repeats_an_unfinished_seek_once() {
+    let (topic, _) = migrated("");
+    let reader = topic.read(Zms::subscribe);
+    await_that("everything is handled", || reader.calls.finished().len() == 25);
+    topic.way_to_a().cut();
+    for partition in 0..2 {
+        block_on(reader.subscription.seek(partition, SeekTo::Earliest)).unwrap();
+    }
+    assert_eq!(reader.stop().count(), 25);
+    topic.way_to_a().restore().unwrap();
+    topic.read(Zms::subscribe).expect(0..25);
+    topic.send(1);
+    topic.read(Zms::subscribe).expect(25..26);
+}
+
+#[test]
+fn a_log_that_another_cluster_has_interrupted_is_not_copied_unasked() {
+    let (topic, _) = migrated("");
+    topic.read(Zms::subscribe).expect(0..25);
+    topic.migrate("a", "");
+    let plan = topic.fixture.run("topic migrate $T --to b --copy-history --dry-run");
+    assert_contains(&plan.expect(5).stdout, "the copy would lack the records on b");
+}
+
+#[test]
 fn a_copied_history_is_read_once_and_needs_no_source() {
     let (topic, time) = migrated("--copy-history");
     topic.way_to_a().cut();

@@ -163,6 +163,9 @@ pub trait ConsumerControl {
     /// [`EngineError`] if the brokers deny the request or do not respond in time.
     fn truncation(&self, partition: i32, offset: i64, timeout: Duration) -> Result<Option<i64>, EngineError>;
 
+    /// Returns whether a partition's next owner gets the metadata of this client's commits.
+    fn keeps_commit_metadata(&self) -> bool;
+
     /// Returns the deadline of a partition that is just being assigned, if the member can lose it unawares.
     fn ownership_deadline(&self, partition: i32) -> Option<Arc<OwnershipDeadline>>;
 }

@@ -63,6 +63,10 @@ impl<T: Controlled> ConsumerControl for T {
         self.control().offsets_for_times(partitions, timestamp_ms, timeout)
     }
 
+    fn keeps_commit_metadata(&self) -> bool {
+        self.control().keeps_commit_metadata()
+    }
+
     fn ownership_deadline(&self, partition: i32) -> Option<Arc<OwnershipDeadline>> {
         self.control().ownership_deadline(partition)
     }

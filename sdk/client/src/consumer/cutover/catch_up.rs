@@ -128,7 +128,7 @@ impl CutoverDriver {
                 }
                 Some(_) => cursor.finish(&history),
                 None => {
-                    self.replays.poll(&self.client, &client);
+                    self.replays.poll(&self.client, &mut client);
                     workers.check(&self.client.context, &self.client.options);
                     let is_open = progress.as_ref().is_some_and(|it| it.stay == visit.stay.id);
                     let idle = Instant::now() + ENTRY_POLL;

@@ -148,7 +148,7 @@ impl CutoverDriver {
             }
             self.report_progress(&primary);
             primary = self.perform_effects(primary);
-            self.replays.poll(&self.client, &primary);
+            self.replays.poll(&self.client, &mut primary);
             self.note_stay(&mut primary);
             workers.check(&self.client.context, &self.client.options);
             let due = self.client.next_poll(&primary);

@@ -227,7 +227,7 @@ fn apply_rows(
         if commit.is_some_and(|commit| (0..commit.offset).contains(&offset)) {
             let (stored, mut metadata) =
                 (progress.map(|it| StoredProgress { handled: offset, ..it }), String::new());
-            HistoryWords { stay: None, stored }.append_to(&mut metadata, log_id);
+            HistoryWords { stored, ..HistoryWords::default() }.append_to(&mut metadata, log_id);
             behind.push(CommittedOffset { partition, offset, metadata });
         }
     }

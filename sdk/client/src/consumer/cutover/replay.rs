@@ -11,8 +11,9 @@ use std::{
 
 use crossbeam_channel::{Receiver, TryRecvError, bounded};
 use tokio::sync::watch;
-use tracing::error;
+use tracing::{error, info};
 use zms_core::{
+    consumer::commit_metadata::ReplayRange,
     metadata::ConsumeFrom,
     routing::{
         history::{Next, offset_of},
@@ -45,7 +46,14 @@ impl Replay {
         let [_, .., Next::Follow(visit)] = &steps[..] else { return None };
         let has_older = visit.skips_copy || visit.stay.is_return;
         let floor = if has_older { offset_of(&visit.stay.start, partition) } else { 0 };
-        Some(Self { from, until: visit.stay.id.clone(), floor, asked_at: Instant::now() })
+        let range = ReplayRange { from, until: visit.stay.id.clone() };
+        Some(Self {
+            range,
+            cluster: route.cluster.name.clone(),
+            is_passed_on: false,
+            floor,
+            asked_at: Instant::now(),
+        })
     }
 }
 
@@ -68,7 +76,7 @@ impl Replays {
     }
 
     /// Starts, restarts or ends a replay.
-    pub(super) fn poll(&mut self, client: &ClientDriver, primary: &ClientState) {
+    pub(super) fn poll(&mut self, client: &ClientDriver, primary: &mut ClientState) {
         let shared = &client.context.shared;
         let mut wanted = shared.replays.lock().clone();
         if wanted.is_empty() && self.running.is_none() {
@@ -76,10 +84,10 @@ impl Replays {
         }
         if let Some(assigned) = primary.assigned().filter(|assigned| assigned.has_assignment()) {
             let states = assigned.states();
-            let revoked: Vec<_> =
-                wanted.extract_if(.., |it, _| !states.contains_key(it)).map(|(it, _)| it).collect();
+            let revoked: BTreeMap<_, _> = wanted.extract_if(.., |it, _| !states.contains_key(it)).collect();
             drop(states);
-            abandon(client, &revoked);
+            shared.replays.lock().retain(|partition, _| !revoked.contains_key(partition));
+            report_unfinished(client, &revoked);
         }
         let mut positions = None;
         if let Some(running) = &self.running {
@@ -96,6 +104,7 @@ impl Replays {
             let rest: BTreeMap<_, _> = wanted.extract_if(.., is_of_running).collect();
             if is_complete {
                 shared.replays.lock().retain(|partition, _| !rest.contains_key(partition));
+                primary.commit_again();
                 shared.wakeup.notify();
             } else if !rest.is_empty() {
                 (wanted, positions) = (rest, Some(Arc::clone(&running.context.shared)));
@@ -104,9 +113,9 @@ impl Replays {
         }
         let is_gathered = wanted.values().all(|replay| replay.asked_at.elapsed() >= GATHER_TIME);
         if let Some(first) = wanted.values().next().filter(|_| is_gathered).cloned() {
-            wanted.retain(|_, replay| (replay.from, &replay.until) == (first.from, &first.until));
+            wanted.retain(|_, replay| replay.range == first.range);
             let shared = positions.unwrap_or_else(|| Arc::new(shared.for_replay()));
-            self.running = self.start(client, first, wanted, shared);
+            self.running = self.start(client, first.range, wanted, shared);
         }
     }
 
@@ -122,8 +131,7 @@ impl Replays {
         client: &ClientDriver,
         deadline: StopDeadline,
     ) -> impl FnOnce() -> usize + use<> {
-        let unfinished: Vec<_> = client.context.shared.replays.lock().keys().copied().collect();
-        abandon(client, &unfinished);
+        report_unfinished(client, &client.context.shared.replays.lock());
         self.running.iter().for_each(|running| running.context.stop.request(deadline));
         move || {
             self.running
@@ -136,7 +144,7 @@ impl Replays {
     fn start(
         &self,
         primary: &ClientDriver,
-        Replay { from, until, .. }: Replay,
+        ReplayRange { from, until }: ReplayRange,
         partitions: BTreeMap<i32, Replay>,
         shared: Arc<SubscriptionShared>,
     ) -> Option<Running> {
@@ -174,12 +182,14 @@ impl Drop for Running {
     }
 }
 
-/// No commit can tell the partitions' next owner of the replay.
-fn abandon(client: &ClientDriver, partitions: &[i32]) {
-    if !partitions.is_empty() {
-        client.context.shared.replays.lock().retain(|partition, _| !partitions.contains(partition));
+/// Reports the partitions that are released during their replay.
+fn report_unfinished(client: &ClientDriver, replays: &BTreeMap<i32, Replay>) {
+    let (group, partitions) = (&client.context.group, replays.keys());
+    if replays.values().any(|replay| !replay.is_passed_on) {
         client.count_abandoned(None);
-        error!(group = %client.context.group, ?partitions,
+        error!(%group, ?partitions,
             "the partitions are released before their seek has read the topic's former clusters; seek them again");
+    } else if !replays.is_empty() {
+        info!(%group, ?partitions, "the partitions' next owner repeats their seek on the topic's former clusters");
     }
 }

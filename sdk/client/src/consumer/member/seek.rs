@@ -60,7 +60,8 @@ fn restart_partition(
     }
     let mut replays = assigned.shared.replays.lock();
     replays.remove(&partition);
-    replays.extend(replay.map(|replay| (partition, replay)));
+    let is_passed_on = control.keeps_commit_metadata();
+    replays.extend(replay.map(|replay| (partition, Replay { is_passed_on, ..replay })));
     drop(replays);
     info!(%group, %cluster, %topic, partition, offset, "seeking to the requested offset");
     Ok(offset)

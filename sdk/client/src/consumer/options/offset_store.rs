@@ -123,6 +123,10 @@ impl ConsumerControl for StoreControl<'_> {
         self.control.offsets_for_times(partitions, timestamp_ms, timeout)
     }
 
+    fn keeps_commit_metadata(&self) -> bool {
+        self.offset_store.is_none() && self.control.keeps_commit_metadata()
+    }
+
     fn ownership_deadline(&self, _: i32) -> Option<Arc<OwnershipDeadline>> {
         // Manually assigned partitions cannot pass to another member.
         None

@@ -34,7 +34,7 @@ use super::{
     offset_reset::report_starts,
     pauses::Pauses,
     release::PollLoop,
-    replay::Replay,
+    replay::PendingReplays,
     standstill::Standstill,
     start_offset::{StartOffsetPolicy, start_offsets},
     stored_logs::StoredLogs,
@@ -78,8 +78,7 @@ pub(crate) struct SubscriptionShared {
     pub(crate) offset_stores: OffsetStores,
     /// Where the next clients on its cluster start and stop, if the consumer has had to catch up.
     pub(crate) visit: Mutex<Option<Visit>>,
-    /// The partitions that wait while a seek reads their records on former clusters.
-    pub(crate) replays: Mutex<BTreeMap<i32, Replay>>,
+    pub(crate) replays: PendingReplays,
     pub(crate) tags: Option<Tags>,
     /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
@@ -105,7 +104,7 @@ impl SubscriptionShared {
             pauses: Arc::default(),
             offset_stores,
             visit: Mutex::default(),
-            replays: Mutex::default(),
+            replays: Arc::default(),
             tags,
             began: Instant::now(),
             history: AssignmentHistory::default(),
@@ -257,7 +256,7 @@ impl AssignedPartitions {
         policy: StartOffsetPolicy,
         max_poll_interval: Duration,
     ) -> Self {
-        let committer = OffsetCommitter::new(Arc::clone(&shared.stats), shared.marks_commits);
+        let committer = OffsetCommitter::new(&shared);
         // The registry may set a shorter poll interval than the application's options assume.
         let drain_limit = drain_limit(shared.drain_limit, max_poll_interval);
         Self {

@@ -14,8 +14,11 @@ use zms_core::{
 };
 
 use super::{
-    assigned::AssignedPartitions, history::FirstAssignment, log_ranges::log_ranges,
+    assigned::{AssignedPartitions, PartitionState},
+    history::FirstAssignment,
+    log_ranges::log_ranges,
     offset_reset::detect_recreated_topic,
+    replay::Replay,
 };
 use crate::engine::{CommittedOffset, ConsumerControl, EngineError, LogState};
 
@@ -146,9 +149,22 @@ fn look_up(
                 }
             }
         }
+        if let Some(commit) = commits.get(&query.partition).filter(|_| start.committed.is_some()) {
+            resume_replay(assigned, commit);
+        }
         starts.insert(query.partition, start);
     }
     Ok(starts)
+}
+
+/// Takes over the seek that a partition's last owner has left unfinished. A seek of this member during the
+/// lookup takes precedence.
+fn resume_replay(assigned: &AssignedPartitions, commit: &CommittedOffset) {
+    if let Some(replay) = Replay::of_commit(&assigned.origin.cluster, commit)
+        && assigned.states().get(&commit.partition).is_none_or(PartitionState::is_unresolved)
+    {
+        assigned.shared.replays.lock().entry(commit.partition).or_insert(replay);
+    }
 }
 
 /// Drops a commit that may have been made on an earlier log, for brokers whose commits do not name theirs.

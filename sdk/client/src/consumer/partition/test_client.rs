@@ -95,6 +95,10 @@ impl ConsumerControl for Client {
         Ok(None)
     }
 
+    fn keeps_commit_metadata(&self) -> bool {
+        true
+    }
+
     fn ownership_deadline(&self, _: i32) -> Option<Arc<OwnershipDeadline>> {
         None
     }

@@ -136,6 +136,10 @@ impl ConsumerControl for Control<'_> {
         offsets_for_times(self.consumer, partition_list(self.topic, partitions), timestamp_ms, timeout)
     }
 
+    fn keeps_commit_metadata(&self) -> bool {
+        true
+    }
+
     fn ownership_deadline(&self, _partition: i32) -> Option<Arc<OwnershipDeadline>> {
         self.context.session.as_ref().map(|session| Arc::clone(&session.deadline))
     }

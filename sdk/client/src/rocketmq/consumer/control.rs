@@ -104,6 +104,10 @@ impl RocketMqConsumer {
 }
 
 impl ConsumerControl for RocketMqConsumer {
+    fn keeps_commit_metadata(&self) -> bool {
+        false
+    }
+
     fn ownership_deadline(&self, partition: i32) -> Option<Arc<OwnershipDeadline>> {
         self.lease(partition).map(|lease| Arc::clone(&lease.deadline))
     }

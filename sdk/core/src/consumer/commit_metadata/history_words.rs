@@ -1,9 +1,11 @@
 //! The words of commit metadata that place an offset in the topic's history.
 
 use super::{VERSION, done_word::checksum};
+use crate::metadata::ConsumeFrom;
 
 const STAY: &str = "stay:";
 const STORED: &str = "stored:";
+const REPLAY: &str = "replay:";
 
 /// What a commit says about the logs before its own, and about the offsets that a service stores.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -13,6 +15,17 @@ pub struct HistoryWords {
     pub stay: Option<String>,
     /// Set if the service supplies its start offsets.
     pub stored: Option<StoredProgress>,
+    /// Set while a seek reads the partition's former logs, which must precede the committed offset.
+    pub replay: Option<ReplayRange>,
+}
+
+/// The older records that a seek has asked for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ReplayRange {
+    /// The oldest record, or a time.
+    pub from: ConsumeFrom,
+    /// The id of the stay in which the partition waits.
+    pub until: String,
 }
 
 /// The range in which a service has stored offsets for one log.
@@ -35,7 +48,7 @@ impl StoredProgress {
 
 impl HistoryWords {
     /// The most bytes that [`append_to`](Self::append_to) adds.
-    pub const MAX_LEN: usize = 136;
+    pub const MAX_LEN: usize = 245;
 
     /// Adds the words to the metadata of a commit in the log `log_id`.
     pub fn append_to(&self, metadata: &mut String, log_id: &str) {
@@ -48,6 +61,9 @@ impl HistoryWords {
         if let Some(StoredProgress { began, handled }) = self.stored {
             metadata.extend([" ", STORED, &format!("{began}/{handled}@{}", digest(log_id))]);
         }
+        if let Some(ReplayRange { from, until }) = &self.replay {
+            metadata.extend([" ", REPLAY, &format!("{from}@{until}")]);
+        }
     }
 
     /// Reads the words of a commit in the log `log_id`. Malformed ones are ignored, and so is the progress in
@@ -58,13 +74,17 @@ impl HistoryWords {
             return Self::default();
         }
         let stay = words.clone().find_map(|word| word.strip_prefix(STAY)).map(str::to_owned);
+        let replay = words.clone().find_map(|word| {
+            let (from, until) = word.strip_prefix(REPLAY)?.split_once('@')?;
+            Some(ReplayRange { from: from.parse().ok()?, until: until.to_owned() })
+        });
         let stored = words.find_map(|word| {
             let (range, written_for) = word.strip_prefix(STORED)?.split_once('@')?;
             let (began, handled) =
                 range.split_once('/').filter(|_| log_id.map(digest).as_deref() == Some(written_for))?;
             Some(StoredProgress { began: began.parse().ok()?, handled: handled.parse().ok()? })
         });
-        Self { stay, stored }
+        Self { stay, stored, replay }
     }
 }
 
@@ -79,16 +99,18 @@ mod tests {
     #[test]
     fn the_format_is_stable_and_bounded() {
         let stored = Some(StoredProgress { began: 3, handled: 7 });
-        let words = HistoryWords { stay: Some("m1".to_owned()), stored };
+        let replay = Some(ReplayRange { from: ConsumeFrom::Timestamp(5), until: "m1".to_owned() });
+        let words = HistoryWords { stay: Some("m1".to_owned()), stored, replay };
         let mut text = String::new();
         words.append_to(&mut text, "ab-0");
-        assert_eq!(text, "zms1 stay:m1 stored:3/7@f69c129d");
+        assert_eq!(text, "zms1 stay:m1 stored:3/7@f69c129d replay:timestamp:5@m1");
         assert_eq!(HistoryWords::decode(&text, Some("ab-0")), words);
         assert_eq!(HistoryWords::decode(&text, Some("cd-0")).stored, None, "it was copied to another log");
 
         let stored = Some(StoredProgress { began: i64::MAX, handled: i64::MAX });
         let mut text = String::new();
-        HistoryWords { stay: Some("m".repeat(69)), stored }.append_to(&mut text, "ab-0");
+        let replay = Some(ReplayRange { from: ConsumeFrom::Timestamp(i64::MAX), until: "m".repeat(69) });
+        HistoryWords { stay: Some("m".repeat(69)), stored, replay }.append_to(&mut text, "ab-0");
         assert!(text.len() <= HistoryWords::MAX_LEN, "{text}");
     }
 

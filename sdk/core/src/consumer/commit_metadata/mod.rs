@@ -20,7 +20,7 @@ mod history_words;
 
 pub use context::{ClusterHash, CommitContext, CommitOrigin, GroupStart, TopicId};
 pub use done_set::DoneSet;
-pub use history_words::{HistoryWords, StoredProgress};
+pub use history_words::{HistoryWords, ReplayRange, StoredProgress};
 
 /// The first word: the format's version.
 const VERSION: &str = "zms1";

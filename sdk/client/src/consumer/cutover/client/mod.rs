@@ -124,9 +124,14 @@ impl ClientState {
 
     /// Makes the client's commits say that the consumer has finished every stay before this one.
     pub(super) fn commit_in(&mut self, stay: &str) {
-        if let Self::Connected(connected) = self
-            && connected.member.assigned.committer.set_stay(stay)
-        {
+        if self.assigned().is_some_and(|assigned| assigned.committer.set_stay(stay)) {
+            self.commit_again();
+        }
+    }
+
+    /// Commits every offset soon, because its metadata has changed.
+    pub(super) fn commit_again(&mut self) {
+        if let Self::Connected(connected) = self {
             connected.member.commit_again();
         }
     }

@@ -28,7 +28,12 @@ use zms_core::{
     text::escaped,
 };
 
-use super::{assigned::AssignedPartitions, epoch::PartitionEpoch, timer::Timer};
+use super::{
+    assigned::{AssignedPartitions, SubscriptionShared},
+    epoch::PartitionEpoch,
+    replay::PendingReplays,
+    timer::Timer,
+};
 use crate::{
     consumer::status::counts::Stats,
     engine::{CommittedOffset, ConsumerClient, ConsumerControl, EngineError, FailureKind},
@@ -53,6 +58,7 @@ pub(crate) struct OffsetCommitter {
     common_metadata: Mutex<CommitContext>,
     /// See [`HistoryWords::stay`].
     stay: Mutex<Option<String>>,
+    replays: PendingReplays,
     /// The commits are those of a reader that has neither a registry nor a membership.
     is_without_registry: bool,
 }
@@ -70,10 +76,11 @@ enum Offsets {
 }
 
 impl OffsetCommitter {
-    pub(crate) fn new(stats: Arc<Stats>, is_without_registry: bool) -> Self {
+    pub(crate) fn new(shared: &SubscriptionShared) -> Self {
         Self {
-            stats,
-            is_without_registry,
+            stats: Arc::clone(&shared.stats),
+            is_without_registry: shared.marks_commits,
+            replays: Arc::clone(&shared.replays),
             omit_metadata: AtomicBool::new(false),
             common_metadata: Mutex::default(),
             stay: Mutex::default(),
@@ -153,7 +160,9 @@ impl OffsetCommitter {
                 metadata = CommitMetadata::marked(metadata, self.is_without_registry);
                 let stored = epoch.progress().stored;
                 let stored = stored.map(|it| StoredProgress { handled: it.handled.min(commit.offset), ..it });
-                HistoryWords { stay: self.stay.lock().clone(), stored }
+                let replay = self.replays.lock().get(&epoch.partition).cloned();
+                let replay = replay.filter(|it| it.cluster == epoch.origin.cluster).map(|it| it.range);
+                HistoryWords { stay: self.stay.lock().clone(), stored, replay }
                     .append_to(&mut metadata, &epoch.log_id);
             }
             CommittedOffset { partition: epoch.partition, offset: commit.offset, metadata }
