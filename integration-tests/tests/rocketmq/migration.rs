@@ -12,7 +12,8 @@ use zms_integration_tests::{
 use zms_sdk::migration::Mode;
 
 use crate::site::{
-    Site, add_rocketmq, join, migrate, migrate_in, numbered, prepare, send_with_properties, shared,
+    Site, add_rocketmq, join, migrate, migrate_in, numbered, on_each_version, prepare, send_with_properties,
+    shared,
 };
 
 /// Sends to the first queue as a client does that ignores both the registry and the topic's permission.
@@ -56,6 +57,38 @@ fn stray_and_delayed_messages_are_consumed_before_the_source_is_sealed() {
             handled.assert_once((0..101 + usize::from(is_stored)).chain(200..400));
         });
     }
+}
+
+#[test]
+fn a_new_group_waits_for_a_sealed_copy_and_a_reader_that_has_finished_it_does_not() {
+    on_each_version(|version| {
+        let site = Site::on(shared(version));
+        let (operator, name, late) = (&site.operator, &site.name, &format!("{}-late", site.name));
+        operator.done(&["cluster", "add", "a", "--bootstrap", &Shared::get().a().bootstrap()]);
+        let (member, alone, newcomer) = (Recorder::new(), Recorder::new(), Recorder::new());
+        site.serve(async |zms| {
+            let _member = join(&member, zms.subscribe(name)).await;
+            let _reader = join(&alone, zms.standalone(name)).await;
+            site.send(zms, 0..20).await;
+            alone.at_least(20).await;
+            tokio::task::block_in_place(|| migrate(operator, &site.topic(), "a"));
+            site.send(zms, 20..25).await;
+            alone.at_least(25).await;
+
+            operator.done(&["group", "add", late, "--topic", name]);
+            let subscription = newcomer.attach_blocking(zms.subscribe(late)).await;
+            let names_remedy = || format!("{:?}", subscription.health()).contains("topic reopen");
+            eventually("the health names the remedy", names_remedy).await;
+            assert_contains(&operator.run(&["group", "lag", late]).stderr, "total lag 25");
+            assert_eq!(newcomer.count(), 0);
+            operator.done(&["topic", "reopen", name, "--cluster", "r"]);
+            newcomer.at_least(25).await;
+        });
+        for handled in [member, alone, newcomer] {
+            handled.assert_once(0..25);
+            handled.assert_ordered();
+        }
+    });
 }
 
 #[test]

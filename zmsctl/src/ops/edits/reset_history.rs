@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use zms_core::{
     migration::GroupPosition,
-    routing::history::{Gap, HistoryReset, MustRead},
+    routing::history::{HistoryReset, MustRead},
     zmsctl,
 };
 use zms_sdk_client::{ClusterName, GroupName, consumer::ConsumeFrom};
@@ -58,10 +58,6 @@ impl ResetRequest<'_> {
         };
         if let Some(time_ms) = time_ms.filter(|_| cluster.is_none()) {
             let found = self.find(&history, time_ms).await?;
-            let warning = |Gap { cluster, loss, .. }| {
-                format!("the group cannot read the topic's records on cluster {cluster}: {loss}")
-            };
-            reset.warnings.extend(found.gaps.into_iter().map(warning));
             if found.stay != current {
                 self.refuse_if_partial(&found.offsets[0].0)?;
                 reset.resets.clear();

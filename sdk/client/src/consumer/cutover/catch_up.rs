@@ -11,10 +11,13 @@ use tracing::{error, info};
 use zms_core::{
     metadata::name::ClusterName,
     routing::{
-        cutover::{ClientTarget, DrainMonitor, DrainOutcome, is_given_up, is_migrating, route_on},
+        cutover::{
+            ClientTarget, DrainMonitor, DrainObstacle, DrainOutcome, is_given_up, is_migrating, route_on,
+        },
         history::{Arrival, Cursor, End, Gap, Loss, Next, Stay, Visit},
         route::GroupRoute,
     },
+    zmsctl,
 };
 
 use super::{
@@ -172,6 +175,10 @@ impl CutoverDriver {
                 .or_else(|| monitor.caught_up(now, Duration::ZERO).filter(|_| self.has_ended(stay, latest)))
         });
         match monitor.obstacle(now).filter(|_| outcome.is_none()) {
+            None | Some(DrainObstacle::Stalled) if stay.is_sealed && monitor.lag() > Some(0) => {
+                let reopen = zmsctl!("topic reopen {} --cluster {}", latest.topic, stay.cluster);
+                self.client.wait_for(&stay.cluster, &format!("its seal rejects reads until `{reopen}`"));
+            }
             Some(obstacle) => self.client.wait_for(&stay.cluster, &obstacle.to_string()),
             None => self.client.set_obstacle(None),
         }

@@ -136,7 +136,7 @@ impl Cursor {
     pub fn give_up(&mut self, history: &TopicHistory, loss: Loss) -> Option<Gap> {
         let stay = &history.stays[self.index(history)];
         let records = self.unread(stay);
-        let is_gone = loss.is_final() && matches!(self.origin, Origin::New(_)) && records.is_none();
+        let is_gone = matches!(self.origin, Origin::New(_)) && records.is_none();
         self.missed_on.push(stay.cluster.clone());
         self.advance(history, without(Safeguard::CopyAfterLoss));
         (!stay.is_covered && !is_gone).then(|| Gap { cluster: stay.cluster.clone(), records, loss })

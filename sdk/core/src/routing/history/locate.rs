@@ -108,6 +108,9 @@ struct Search<'a> {
 
 impl Search<'_> {
     fn run(&self) -> Result<Cursor, MustRead> {
+        if let Some(index) = self.unfinished_before_failover()? {
+            return Ok(self.cursor(index, index, Origin::Resuming));
+        }
         if let Some(index) = self.known_stay() {
             return Ok(Cursor::resuming(&self.stay(index).id));
         }
@@ -149,6 +152,30 @@ impl Search<'_> {
         self.current.checked_sub(1).filter(|source| self.stay(*source).end == End::Failover)
     }
 
+    /// A failover waits for no reader, and its source cannot tell whether the reader had reached it. Returns
+    /// the stay that the reader was in if that is an older one.
+    fn unfinished_before_failover(&self) -> Result<Option<usize>, MustRead> {
+        let has_failed = |stay: &Stay| stay.end == End::Failover || stay.loss == Some(Loss::GivenUp);
+        let source = self.current.checked_sub(1).filter(|source| has_failed(self.stay(*source)));
+        let Some(source) = source.filter(|_| self.reader.store != OffsetStore::Memory) else {
+            return Ok(None);
+        };
+        let may_have_unread = |index: &usize| {
+            let stay = self.stay(*index);
+            self.is_searched(*index) && !stay.is_empty() && stay.cluster != self.stay(source).cluster
+        };
+        let older: Vec<_> = (self.placement().unwrap_or(0)..source).filter(may_have_unread).collect();
+        let has_arrived = |facts: &LogFacts| {
+            has_begun(self.stay(self.current), facts) || facts.reached.contains(&self.stay(self.current).id)
+        };
+        if older.is_empty() || has_arrived(self.facts_of(self.current)?) {
+            return Ok(None);
+        }
+        older.iter().try_for_each(|index| self.facts_of(*index).map(drop))?;
+        let mut from_first_offsets = older.into_iter().skip_while(|index| !self.has_offsets(*index));
+        Ok(from_first_offsets.find(|index| self.unread(*index, !self.has_offsets(*index)) > Some(0)))
+    }
+
     /// Returns the stay that the reader is in, if the registry alone tells.
     fn known_stay(&self) -> Option<usize> {
         let Some(source) = self.current.checked_sub(1) else { return Some(0) };
@@ -159,7 +186,7 @@ impl Search<'_> {
         let is_reset = is_placed_before(if is_reset_since { self.current } else { source });
         let has_moved = reader.record_of(stay).is_some() && !self.may_have_been_behind() && !is_reset;
         if self.failover_source().is_some() {
-            // A failover goes ahead at once, so a reader that may be on its source looks no further.
+            // A failover goes ahead at once, so a reader that may be on its source does not ask it.
             return (has_moved || reader.store == OffsetStore::Instance).then_some(source);
         }
         let has_switched = self.history.stays[..=self.current].iter().any(|it| it.arrival == Arrival::Switch);
@@ -190,7 +217,7 @@ impl Search<'_> {
 
     /// Returns whether no former stay has records, and nothing suggests that the reader has missed any.
     fn is_all_gone(&self) -> bool {
-        let is_gone = |stay: &Stay| stay.is_empty() || stay.loss.is_some_and(Loss::is_final);
+        let is_gone = |stay: &Stay| stay.is_empty() || stay.loss.is_some();
         self.history.stays[..self.current].iter().all(is_gone)
             && self.placement().is_none()
             && self.stay(self.current).arrival != Arrival::Switch

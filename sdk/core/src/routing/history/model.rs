@@ -145,6 +145,12 @@ impl Scenario {
         !self.is_group() || if state.cursor.is_some() { state.is_idle() } else { has_consumed }
     }
 
+    /// The checks of a migration block a copy of an interrupted log. An operator who accepts that risk keeps
+    /// the order for as long as the source is not retired.
+    fn lets_copy(self, state: &State) -> bool {
+        !self.retires || state.topic.history().interruption().is_none()
+    }
+
     fn change(self, state: &mut State, change: Change, to: &ClusterName) {
         let from_at = vec![state.offset(&state.topic.home).filter(|_| !state.has_only_start_offsets)];
         let is_return = state.topic.logs.contains_key(to);
@@ -191,7 +197,7 @@ impl Scenario {
             (cluster.clone(), ResetFacts { logs, offsets: vec![first_from(log)] })
         };
         let reset = history.reset(state.topic.changes, time, &state.topic.logs.iter().map(facts).collect());
-        let HistoryReset { stay, offsets, .. } = reset.unwrap();
+        let HistoryReset { stay, offsets } = reset.unwrap();
         state.commits.extend(offsets.into_iter().map(|(cluster, offsets)| (cluster, (offsets[0], None))));
         let set_in = history.stays[state.topic.changes].id.clone();
         state.topic.migration.position = Some(GroupPosition { stay, set_in, given_up_at: None });
@@ -229,7 +235,7 @@ impl Model for Scenario {
             let (is_former, may_migrate) = (topic.logs.contains_key(&to), self.lets_migrate(state));
             let possible = [
                 (Change::Migration, may_migrate),
-                (Change::Copy, may_migrate && !is_former),
+                (Change::Copy, may_migrate && !is_former && self.lets_copy(state)),
                 (Change::Switch, self.switches),
             ];
             // The offsets of a reader cannot tell a copy from the retired one before it.

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, ops::Range};
 
-use super::{End, Gap, MustRead, Stay, TopicHistory, offset_of};
+use super::{End, MustRead, Stay, TopicHistory, offset_of};
 use crate::metadata::name::ClusterName;
 
 /// One cluster's logs, and where the time of the reset lies in them.
@@ -22,8 +22,6 @@ pub struct HistoryReset {
     pub stay: String,
     /// The offsets to commit on each cluster, in the order in which the group reads them.
     pub offsets: Vec<(ClusterName, Vec<i64>)>,
-    /// The stays after the time whose records are retained, and cannot be read.
-    pub gaps: Vec<Gap>,
 }
 
 impl TopicHistory {
@@ -38,18 +36,14 @@ impl TopicHistory {
         time_ms: i64,
         facts: &BTreeMap<ClusterName, ResetFacts>,
     ) -> Result<HistoryReset, MustRead> {
-        let mut reset = HistoryReset { stay: String::new(), offsets: Vec::new(), gaps: Vec::new() };
+        let mut reset = HistoryReset { stay: String::new(), offsets: Vec::new() };
         let mut has_previous = false;
         for (index, stay) in self.stays[..=current].iter().enumerate() {
             let is_former = index < current;
             let skips_copy = std::mem::take(&mut has_previous) && stay.may_have_copy();
             let reads_its_copy = stay.is_covered && !skips_copy;
-            if is_former && (reads_its_copy || stay.end == End::Failover || stay.ended_before(time_ms)) {
-                continue;
-            }
-            if let Some(loss) = stay.loss.filter(|_| is_former) {
-                let gap = Gap { cluster: stay.cluster.clone(), records: None, loss };
-                reset.gaps.extend((!loss.is_final()).then_some(gap));
+            let is_unreadable = stay.loss.is_some() || stay.end == End::Failover;
+            if is_former && (reads_its_copy || is_unreadable || stay.ended_before(time_ms)) {
                 continue;
             }
             let facts = facts.get(&stay.cluster).ok_or_else(|| MustRead(stay.cluster.clone()))?;

@@ -27,6 +27,8 @@ pub struct Stay {
     pub limit: Option<Vec<i64>>,
     /// Why the stay's records cannot be read.
     pub loss: Option<Loss>,
+    /// Whether a seal rejects reads of the records. Their offsets can be read, and an operator can lift it.
+    pub is_sealed: bool,
     /// When the migration that ended the stay was complete, in Unix milliseconds.
     pub(super) ended_at_ms: Option<u64>,
     /// Whether the next stay begins with a copy of exactly this stay's records, and can be read.
@@ -72,15 +74,6 @@ pub enum Loss {
     Removed,
     /// An operator has ended a failover without its source, or has told the group to go on.
     GivenUp,
-    /// The copy is sealed, which rejects reads too.
-    Sealed,
-}
-
-impl Loss {
-    /// Returns whether the records have left the topic's history, so that a new reader does not miss them.
-    pub(super) fn is_final(self) -> bool {
-        self != Self::Sealed
-    }
 }
 
 impl fmt::Display for Loss {
@@ -90,7 +83,6 @@ impl fmt::Display for Loss {
             Self::Deleted => "the topic's copy there was deleted",
             Self::Removed => "the cluster was removed from the registry",
             Self::GivenUp => "an operator has given it up",
-            Self::Sealed => "a migration has sealed the topic's copy there",
         })
     }
 }
@@ -147,6 +139,15 @@ impl TopicHistory {
         }
     }
 
+    /// Returns a cluster whose records are newer than some of the current log's, and older than the rest. A
+    /// copy of that log has no boundary between the two, so readers need the original to keep their order.
+    pub fn interruption(&self) -> Option<&ClusterName> {
+        let (current, former) = self.stays.split_last()?;
+        let with_records = former.iter().filter(|stay| stay.loss.is_none() && !stay.is_empty());
+        let clusters = with_records.map(|stay| &stay.cluster);
+        clusters.skip_while(|it| **it != current.cluster).find(|it| **it != current.cluster)
+    }
+
     fn add(&mut self, change: Change<'_>, record: &Record) {
         if self.stays.is_empty() {
             self.begin(String::new(), change.from, Arrival::First, &[]);
@@ -193,6 +194,7 @@ impl TopicHistory {
             end: End::Open,
             limit: None,
             loss: None,
+            is_sealed: false,
             ended_at_ms: None,
             is_covered: false,
         });
@@ -214,12 +216,11 @@ impl TopicHistory {
         let Some((current, former)) = self.stays.split_last_mut() else { return };
         for stay in former.iter_mut().filter(|stay| stay.cluster != current.cluster) {
             let seal = record.write_fence(&stay.cluster).and_then(|fence| fence.seal);
+            stay.is_sealed = seal.is_some_and(|seal| seal.is_sealed);
             if record.has_retired(&stay.cluster) {
                 stay.loss = Some(Loss::Deleted);
             } else if migration.removed.contains(&stay.cluster) {
                 stay.loss.get_or_insert(Loss::Removed);
-            } else if seal.is_some_and(|seal| seal.is_sealed) {
-                stay.loss.get_or_insert(Loss::Sealed);
             }
         }
     }

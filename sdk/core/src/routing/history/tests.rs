@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::{
     metadata::{ConsumeFrom, name::ClusterName},
-    migration::{ActiveMigration, CopyNote, History, PastCutoverOffsets, Record, Versioned},
+    migration::{ActiveMigration, CopyNote, History, Mode, PastCutoverOffsets, Phase, Record, Versioned},
 };
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -168,6 +168,37 @@ fn a_former_cluster_is_asked_only_if_the_reader_may_need_its_records() {
     assert_eq!(asked(Topic::along("aB"), &[]), "b");
     assert_eq!(asked(Topic::along("abc").edit_moves(|past| past.expires_at_ms = Some(1_001)), &[]), "cba");
     assert_eq!(asked(Topic::along("abc").edit_moves(|past| past.expires_at_ms = Some(1_000)), &[]), "");
+}
+
+#[test]
+fn a_reader_that_a_failover_has_overtaken_finishes_the_older_copy() {
+    let given_up = Topic::along("abc").edit_moves(|past| {
+        if past.from == name('b') {
+            (past.drain_to, past.final_to) = Default::default();
+        }
+    });
+    let mut running = Topic::along("ab");
+    let record = &mut running.migration.record.value;
+    (record.id, record.mode, record.phase) = ("m1".to_owned(), Mode::Forced, Phase::Closing);
+    (record.from, record.tail, record.to) = (Some(name('b')), Some(name('b')), Some(name('c')));
+
+    for store in [OffsetStore::Group, OffsetStore::Service, OffsetStore::Instance] {
+        for topic in [&given_up, &running] {
+            let (steps, asked) = topic.steps(store, &[('a', 4), ('c', 0)]);
+            assert!(steps.starts_with("a:.., ") && asked == "ca", "{store:?}: {steps}, asked {asked}");
+            assert!(!topic.steps(store, &[('a', 10), ('c', 0)]).0.contains("a:"), "{store:?}");
+            assert_eq!(topic.steps(store, &[('a', 4), ('c', 1)]).1, "c", "{store:?}");
+        }
+    }
+}
+
+#[test]
+fn only_a_log_with_another_clusters_records_in_between_is_interrupted() {
+    for (path, retired, expected) in [("ab", "", None), ("aba", "", Some('b')), ("aba", "b", None)] {
+        let mut topic = Topic::along(path);
+        retired.chars().for_each(|cluster| topic.retire(&name(cluster)));
+        assert_eq!(topic.history().interruption(), expected.map(name).as_ref(), "{path} {retired}");
+    }
 }
 
 #[test]

@@ -6,13 +6,14 @@ use zms_core::{
     command::Command,
     metadata::name::ClusterName,
     migration::{
-        BrokerQuery, BrokerResponse, Cause, Check, CheckStatus, CopyError, HistoryCopy, Mode, Remedy, Risk,
-        TopicAccess, WriteState,
+        ActiveMigration, BrokerQuery, BrokerResponse, Cause, Check, CheckStatus, CopyError, HistoryCopy,
+        Mode, Remedy, Risk, TopicAccess, Versioned, WriteState,
     },
+    routing::history::TopicHistory,
     text::plural,
     zmsctl,
 };
-use zms_sdk_client::engine::inspect::ReadAccess;
+use zms_sdk_client::{engine::inspect::ReadAccess, util::clock::unix_ms};
 
 use super::{context::Context, rights::missing};
 use crate::migration::{
@@ -56,6 +57,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let mut checks: Vec<_> =
         java.map(|client| Check::block(NAME, client.to_string(), "update or stop that client")).collect();
     checks.extend(existing_target(context).await);
+    checks.extend(interrupted_log(context));
     checks.extend(topic_settings(context, retained).await);
     checks.extend(target_rights(context).await);
     checks.extend(copier(context).await);
@@ -93,6 +95,16 @@ async fn without_copy(context: &Context<'_>) -> Check {
         )
         .because(Cause::HistoryStays)
         .unless_accepted(Risk::HistoryLoss),
+        Ok(_) if !context.clusters.capabilities(source).await.readable_when_fenced => {
+            let copy = |verb| zmsctl!("topic {} {} --cluster {}", verb, context.topic, source);
+            let remedy = format!(
+                "a new group waits while {source} is sealed; `{}` lets it read there, and `{}` gives the \
+                 records up",
+                copy("reopen"),
+                copy("retire")
+            );
+            Check::warn(NAME, detail, remedy).because(Cause::HistoryStays)
+        }
         Ok(_)
             if !context.clusters.capabilities(source).await.history_copy
                 || !context.clusters.capabilities(target).await.history_copy =>
@@ -122,6 +134,20 @@ async fn aborted_copy(context: &Context<'_>) -> Option<Check> {
         context.target
     );
     Some(Check::warn(NAME, detail, delete_target(context).await))
+}
+
+fn interrupted_log(context: &Context<'_>) -> Option<Check> {
+    let record = Versioned::new(context.state.migration()?.clone(), 0);
+    let history = context.state.history.content().map(|it| it.value.clone());
+    let history = TopicHistory::new(&ActiveMigration { history, ..ActiveMigration::new(record) }, unix_ms());
+    let (source, other) = (context.source, history.interruption()?);
+    let detail = format!(
+        "the copy would lack the records on {other}, which belong between those on {source}; once the copy on \
+         {source} is retired, a new group would get them out of order"
+    );
+    let retire = zmsctl!("topic retire {} --cluster {}", context.topic, other);
+    let remedy = format!("wait until the records on {other} have expired, or delete them: {retire}");
+    Some(Check::block(NAME, detail, remedy).unless_accepted(Risk::HistoryLoss))
 }
 
 async fn existing_target(context: &Context<'_>) -> Vec<Check> {
