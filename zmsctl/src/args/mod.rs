@@ -97,6 +97,11 @@ pub(crate) struct GrayReleaseChangeArgs {
 }
 
 impl GrayReleaseChangeArgs {
+    /// Returns whether the arguments can end a gray release, which another cluster does too.
+    pub(crate) fn may_end(&self) -> bool {
+        self.no_gate || self.gate.gate_cluster.is_some()
+    }
+
     pub(crate) fn apply(&self, gate: &mut Option<GrayRelease>) {
         if self.no_gate {
             *gate = None;

@@ -1,6 +1,10 @@
 //! Manual switches, for groups that are stopped or cannot reach the old cluster.
 
-use zms_integration_tests::{cli::assert_contains, wait::await_that};
+use zms_integration_tests::{
+    cli::assert_contains,
+    kafka::{PlainRecord, write_records},
+    wait::await_that,
+};
 use zms_sdk::Zms;
 
 use super::topic::Topic;
@@ -69,4 +73,16 @@ fn a_stopped_group_is_switched_with_its_backlog_only_if_its_commits_are_those_of
     );
     topic.fixture.done("group set $T --cluster b");
     topic.read(Zms::subscribe).expect(4..10);
+}
+
+#[test]
+fn the_end_of_a_gray_release_that_would_strand_records_is_refused() {
+    let topic = Topic::new("");
+    topic.fixture.create(topic.fixture.target(), "--cluster b");
+    topic.fixture.done("group add $T --topic $T");
+    topic.fixture.done("group reset-offsets $T --to earliest");
+    topic.fixture.done("topic set $T --gate-addresses 192.0.2.1 --gate-cluster b");
+    write_records(topic.fixture.target(), &topic.fixture.topic, 0, &[PlainRecord::text("key", "gray")]);
+    assert_contains(&topic.fixture.run("topic set $T --no-gate").expect(5).stderr, "1 unread record");
+    topic.fixture.done("topic set $T --no-gate --force");
 }

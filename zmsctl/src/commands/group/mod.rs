@@ -6,7 +6,6 @@ mod lag_totals;
 mod link_args;
 mod list;
 mod reset;
-mod switch;
 
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
@@ -21,7 +20,10 @@ use crate::{
     java_entries,
     ops::{
         brokers::description::gray_release_json,
-        edits::group_edit::{self, Addition, GroupEdit, common_cluster},
+        edits::{
+            group_edit::{self, Addition, GroupEdit, common_cluster},
+            switch_check,
+        },
         failure_topics::links::{loss::Losses, topics_of},
     },
     output::{print::note, view::View, warnings},
@@ -262,8 +264,9 @@ impl SetArgs {
         };
         self.prepare_links(context, &admin, |group| edit(group, &[])).await?;
         let change = |group: &mut GroupMeta| edit(group, &self.unset_consumer);
-        if self.cluster.is_some() && !self.accept_loss && self.force.safety() == Safety::Checked {
-            Box::pin(switch::refuse_losses(context, &self.name, change)).await?;
+        let may_leave = self.cluster.is_some() || self.gate.may_end();
+        if may_leave && !self.accept_loss && self.force.safety() == Safety::Checked {
+            Box::pin(switch_check::of_group(context, &self.name, change)).await?;
         }
         let edited = GroupEdit::perform(&admin, &self.name, self.force.safety(), change).await?;
         if self.accept_loss {

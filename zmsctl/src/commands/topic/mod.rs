@@ -17,7 +17,7 @@ use clap::{ArgGroup, Args, Subcommand, ValueEnum};
 use serde_json::{Value, json};
 use zms_core::zmsctl;
 use zms_sdk_client::{ClusterName, TopicName};
-use zms_sdk_operator::admin::{Admin, AdminError, EntryName, StatisticsLogger, TopicMeta};
+use zms_sdk_operator::admin::{Admin, AdminError, EntryName, Safety, StatisticsLogger, TopicMeta};
 
 use self::{create::CreateArgs, grow::GrowArgs, migrate::MigrateArgs, standby::StandbyArgs};
 use crate::{
@@ -29,7 +29,7 @@ use crate::{
     ops::{
         brokers::description::gray_release_json,
         edits::{
-            ownership,
+            ownership, switch_check,
             topic_edit::{self, TopicEdit, UnswitchedGroup, unswitched_groups},
         },
         failure_topics::links::loss::Losses,
@@ -238,6 +238,9 @@ impl SetArgs {
             self.gate.apply(&mut topic.gate);
             self.settings.apply(topic, &self.unset_producer);
         };
+        if self.gate.may_end() && self.force.safety() == Safety::Checked {
+            Box::pin(switch_check::of_gray_releases(context, &self.names, edit)).await?;
+        }
         let refusals = self.standby.prepare(context, &self.names).await?;
         let accepted = self.names.iter().zip(&refusals).filter(|(_, refusal)| refusal.is_none());
         let accepted: Vec<_> = accepted.map(|(name, _)| name.clone()).collect();

@@ -46,6 +46,12 @@ impl GroupHistory {
         self.history.stays[..self.current].iter().any(|stay| stay.cluster == *cluster)
     }
 
+    /// Returns the clusters of the stays between the last one on `cluster` and the group's.
+    pub(crate) fn clusters_after(&self, cluster: &ClusterName) -> impl Iterator<Item = &ClusterName> {
+        let first = self.history.latest_on(cluster).map_or(self.current, |index| index + 1);
+        self.history.stays.iter().take(self.current).skip(first).map(|stay| &stay.cluster)
+    }
+
     /// Returns what a member that starts now would do.
     pub(crate) fn steps(&self, facts: &BTreeMap<ClusterName, LogFacts>) -> Result<Vec<Next>, MustRead> {
         let reader = Reader::new(OffsetStore::Group, self.consume_from, &self.nodes);

@@ -8,5 +8,6 @@ pub(crate) mod ownership;
 pub(crate) mod reset;
 pub(crate) mod reset_history;
 pub(crate) mod standby;
+pub(crate) mod switch_check;
 pub(crate) mod topic_creation;
 pub(crate) mod topic_edit;
