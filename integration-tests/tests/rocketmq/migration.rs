@@ -76,6 +76,8 @@ fn a_new_group_waits_for_a_sealed_copy_and_a_reader_that_has_finished_it_does_no
             alone.at_least(25).await;
 
             operator.done(&["group", "add", late, "--topic", name]);
+            let reset = operator.run(&["group", "reset-offsets", late, "--to", "-1h"]);
+            assert_contains(&reset.expect(5).stderr, "topic reopen");
             let subscription = newcomer.attach_blocking(zms.subscribe(late)).await;
             let names_remedy = || format!("{:?}", subscription.health()).contains("topic reopen");
             eventually("the health names the remedy", names_remedy).await;
@@ -88,6 +90,7 @@ fn a_new_group_waits_for_a_sealed_copy_and_a_reader_that_has_finished_it_does_no
             handled.assert_once(0..25);
             handled.assert_ordered();
         }
+        operator.done(&["topic", "retire", name, "--cluster", "r", "--accept-auto-creation", "--yes"]);
     });
 }
 

@@ -25,6 +25,7 @@ fn a_stopped_group_finishes_the_old_cluster_when_it_starts() {
     let topic = switched();
     assert_contains(&topic.fixture.run("group set $T --cluster b").expect(0).stderr, "start its consumers");
     assert_contains(&topic.lag(), "total lag 15");
+    assert_contains(&topic.fixture.run("cluster remove a").expect(5).stderr, "10 unread records");
     topic.switch("a");
     topic.fixture.done("group set $T --cluster a");
     topic.send(5);

@@ -88,11 +88,29 @@ impl ResetRequest<'_> {
             match history.history.reset(history.current, time_ms, &facts) {
                 Ok(reset) => return Ok(reset),
                 Err(MustRead(cluster)) => {
-                    let (reset, target) = (self.on(&cluster, None).await?, self.target);
-                    facts.insert(cluster, run_blocking(move || reset.facts(target)).await?);
+                    let is_sealed =
+                        history.history.stays.iter().any(|it| it.cluster == cluster && it.is_sealed);
+                    // A search for a time reads records, which a seal rejects.
+                    let target =
+                        if is_sealed { ResetTarget::From(ConsumeFrom::Earliest) } else { self.target };
+                    let reset = self.on(&cluster, None).await?;
+                    let found = run_blocking(move || reset.facts(target)).await?;
+                    if is_sealed && found.logs.iter().any(|log| !log.is_empty()) {
+                        return Err(self.sealed(&cluster));
+                    }
+                    facts.insert(cluster, found);
                 }
             }
         }
+    }
+
+    fn sealed(&self, former: &ClusterName) -> CommandError {
+        let GroupMeta { topic, cluster, .. } = self.meta;
+        CommandError::Refused(format!(
+            "the reset reaches back to cluster {former}, whose seal rejects reads; nothing was changed. Run `{}`, or \
+             add --cluster {cluster} to go back only as far as that cluster's records",
+            zmsctl!("topic reopen {} --cluster {}", topic, former)
+        ))
     }
 
     /// A group finishes each cluster as a whole before it begins the next.

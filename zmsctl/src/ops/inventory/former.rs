@@ -8,7 +8,7 @@ use zms_core::{
     stats::statistics::is_internal,
     zmsctl,
 };
-use zms_sdk_client::{ClusterName, TopicName};
+use zms_sdk_client::{ClusterName, TopicName, engine::inspect::Committer};
 use zms_sdk_operator::migration::hand_over::Claim;
 
 use super::{
@@ -153,8 +153,7 @@ impl Inventory<'_> {
         if topic.is_expected_on(cluster) {
             return self.waiting_in(&topic, cluster).await;
         }
-        // The registry does not record a manual switch, so a cluster that cannot be read may never have had
-        // it.
+        // Other tools do not record their switches, so a cluster that cannot be read may never have had it.
         let has_own_copy = async {
             let Some((copy, home)) = self.copy(&topic, cluster).await?.zip(topic.home()) else {
                 return Ok(false);
@@ -174,9 +173,18 @@ impl Inventory<'_> {
         let survivors = Vec::from_iter(topic.home().cloned());
         let mut losses = self.losses(&copy, Removal::Whole { survivors: &survivors }).await?;
         let users = self.users().await?;
+        let groups = copy.cluster.groups().await?;
+        // Broadcast instances and standalone readers store their offsets in groups without members.
+        let is_instance = |group: &String| {
+            groups
+                .get(group)
+                .is_some_and(|it| it.is_simple && it.has_commit_by(topic.name.as_str(), Committer::Sdk))
+        };
         // Other readers do not depend on the registry.
         losses.retain(|loss| match loss.kind {
-            Kind::Unread => loss.group.as_ref().is_some_and(|group| users.is_group_of(&topic.name, group)),
+            Kind::Unread => {
+                loss.group.as_ref().is_some_and(|it| users.is_group_of(&topic.name, it) || is_instance(it))
+            }
             Kind::Retries | Kind::DeadLetters => true,
             Kind::NeverRead | Kind::Uncopied => !users.need(&topic.name),
             Kind::UnlistedGroups => false,

@@ -61,9 +61,14 @@ impl Topic {
     }
 
     /// Returns whether a migration has taken the topic from `cluster`, or had prepared it there.
-    pub(crate) fn was_on(&self, cluster: &ClusterName) -> bool {
+    pub(crate) fn was_migrated_on(&self, cluster: &ClusterName) -> bool {
         self.record.from.iter().chain(&self.record.to).any(|it| it == cluster)
             || self.record.has_left(&self.history, cluster)
+    }
+
+    /// Like [`was_migrated_on`](Self::was_migrated_on), but a manual switch or a gray release counts too.
+    pub(crate) fn was_on(&self, cluster: &ClusterName) -> bool {
+        self.was_migrated_on(cluster) || self.history.switches.iter().any(|switch| switch.from == *cluster)
     }
 
     /// Returns whether the registry expects a copy of ours on `cluster`.
@@ -77,7 +82,9 @@ impl Topic {
     pub(crate) fn idle_copies(&self) -> BTreeSet<ClusterName> {
         let record = &self.record;
         let migrated = self.history.moves.iter().map(|past| &past.from).chain(&record.from).chain(&record.to);
-        let mut clusters: BTreeSet<_> = migrated.cloned().chain(record.noted_clusters()).collect();
+        let switched = self.history.switches.iter().map(|switch| &switch.from);
+        let mut clusters: BTreeSet<_> =
+            migrated.chain(switched).cloned().chain(record.noted_clusters()).collect();
         clusters.retain(|cluster| {
             (self.is_expected_on(cluster) || self.is_adopted_on(cluster))
                 && !self.is_routed_to(cluster)

@@ -211,12 +211,15 @@ impl Examiner<'_> {
         // RocketMQ's brokers accept writes to a topic that is only read-only.
         let is_complete = record.has_fenced(cluster)
             && record.write_fence(cluster).and_then(|fence| fence.seal).is_none_or(|seal| seal.is_sealed);
-        // A migration lifts the seal of a dead-letter topic, whose letters could not be read otherwise.
+        // A migration lifts the seal of a dead-letter topic, and an operator that of a copy with late readers.
+        let is_unchanged = copy.topic.history.left(cluster).is_some_and(|past| past.final_to == copy.ends());
         let is_open_for_reading = owner == Owner::Ours
             && !copy.cluster.brokers.capabilities().readable_when_fenced
-            && self.inventory.users().await.is_ok_and(|users| users.dead_letters_in(name).is_some());
-        let is_former_standby =
-            owner == Owner::Ours && !copy.topic.was_on(cluster) && copy.ends().iter().all(|end| *end == 0);
+            && (is_unchanged
+                || self.inventory.users().await.is_ok_and(|it| it.dead_letters_in(name).is_some()));
+        let is_former_standby = owner == Owner::Ours
+            && !copy.topic.was_migrated_on(cluster)
+            && copy.ends().iter().all(|end| *end == 0);
         match self.inventory.migrator.is_fully_fenced(name, cluster).await {
             Ok(true) if is_complete => {
                 Check::pass(FENCE, format!("every leader on {cluster} rejects writes"))
@@ -225,7 +228,7 @@ impl Examiner<'_> {
                 Check::pass(FENCE, format!("the topic has never been used on {cluster}"))
             }
             Ok(_) if is_open_for_reading => {
-                Check::pass(FENCE, format!("the topic is open on {cluster} so that its letters can be read"))
+                Check::pass(FENCE, format!("the topic is open on {cluster} so that it can be read"))
             }
             Ok(_) => {
                 let detail = format!(
