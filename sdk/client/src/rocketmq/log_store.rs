@@ -42,6 +42,8 @@ const PATIENCE: Duration = Duration::from_secs(1);
 pub(super) struct Synced {
     /// Whether the registry's copy was read. A service may lack the right to write it.
     pub(super) has_read_registry: bool,
+    /// Whether every name server had the whole table already. Another client can overwrite a new one.
+    pub(super) was_on_name_servers: bool,
     pub(super) registry: Result<(), EngineError>,
     pub(super) name_servers: Result<(), EngineError>,
 }
@@ -72,15 +74,16 @@ impl Cluster {
                 written => break written.map(drop).map_err(|error| unavailable(&path, &error)),
             }
         };
+        let was_on_name_servers = copies.as_ref().is_ok_and(|copies| copies.iter().all(|copy| copy == table));
         let name_servers = match copies {
-            Ok(copies) if copies.iter().any(|copy| copy != table) => {
+            Ok(_) if !was_on_name_servers => {
                 let put = &about(request::PUT_VALUE, topic).field("value", encode(table));
                 let write = self.on_name_servers(|server| async move { server.call(put.clone()).await });
                 within(patience, write).await.map(drop)
             }
             copies => copies.map(drop),
         };
-        Synced { has_read_registry, registry, name_servers }
+        Synced { has_read_registry, was_on_name_servers, registry, name_servers }
     }
 
     /// Returns the registry's table, with the version of its node if it has one.

@@ -276,7 +276,9 @@ impl Shared {
                 log.began.entry(self.group.clone()).or_insert(*began);
             }
         }
-        if self.save_logs(&mut table).await {
+        // Otherwise the next commit enters them again.
+        let synced = self.cluster.sync_logs(&self.topic, &mut table).await;
+        if synced.registry.is_ok() || synced.was_on_name_servers {
             let mut reading = self.logs.reading.lock();
             for (partition, _, began) in starts {
                 reading.starts.entry(partition).and_modify(|start| start.began = Some(began));
