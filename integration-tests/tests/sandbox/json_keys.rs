@@ -200,6 +200,7 @@ fn the_states_of_failover_and_reopening_keep_their_names() {
 #[test]
 fn the_variants_of_retries_keep_their_names() {
     assert_eq!(json!(PauseReason::NotDue), "notDue");
+    assert_eq!(json!(PauseReason::FormerCopy), "formerCopy");
     let cause = json!(Cause::RetryTopic { reason: "unreadable".to_owned() });
     assert_eq!(cause["cause"], "retryTopic");
     assert_eq!(cause["reason"], "unreadable");

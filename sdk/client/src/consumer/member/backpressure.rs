@@ -46,7 +46,14 @@ pub(super) fn update_pauses(
             hold.or_else(|| requested.reason(partition))
                 .or(full)
                 .or(awaits_callback)
-                .or_else(|| at_barrier(state, barrier::limit(assigned, barriers, partition)?))
+                .or_else(|| {
+                    is_at(state, barrier::history_limit(assigned, partition))
+                        .then_some(PauseReason::FormerCopy)
+                })
+                .or_else(|| {
+                    is_at(state, barrier::limit(assigned, barriers, partition))
+                        .then_some(PauseReason::Barrier)
+                })
                 .or_else(|| state.not_due.map(|_| PauseReason::NotDue))
                 .or(overload)
         };
@@ -78,8 +85,12 @@ pub(super) fn end_due_pauses(assigned: &AssignedPartitions, is_urgent: bool) {
     }
 }
 
-fn at_barrier(state: &PartitionState, limit: i64) -> Option<PauseReason> {
-    (state.assignment.as_ref()?.progress().tracker.next() >= limit).then_some(PauseReason::Barrier)
+fn is_at(state: &PartitionState, limit: Option<i64>) -> bool {
+    state
+        .assignment
+        .as_ref()
+        .zip(limit)
+        .is_some_and(|(epoch, limit)| epoch.progress().tracker.next() >= limit)
 }
 
 pub(super) fn buffer_full(watermarks: &Watermarks, total: Load) -> Option<PauseReason> {

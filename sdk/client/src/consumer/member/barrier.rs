@@ -112,9 +112,15 @@ pub(super) fn limit(
     barriers: &ConsumerBarriers,
     partition: i32,
 ) -> Option<i64> {
-    let index = usize::try_from(partition).ok()?;
-    let read_limit =
-        assigned.read_limits.lock().as_ref().map(|limits| limits.get(index).copied().unwrap_or(0));
-    let replay = assigned.shared.replays.lock().contains_key(&partition).then_some(0);
-    barriers.limit(index).into_iter().chain(read_limit).chain(replay).min()
+    barriers
+        .limit(usize::try_from(partition).ok()?)
+        .into_iter()
+        .chain(history_limit(assigned, partition))
+        .min()
+}
+
+/// Returns the offset from which the records of `partition` follow those on another cluster.
+pub(super) fn history_limit(assigned: &AssignedPartitions, partition: i32) -> Option<i64> {
+    let is_replayed = assigned.shared.replays.lock().contains_key(&partition);
+    is_replayed.then_some(0).or_else(|| assigned.read_limit(partition))
 }

@@ -13,6 +13,7 @@ use crate::{
         partition::{assigned::AssignedPartitions, log_ranges::log_ranges, replay::Replay, timer::Timer},
     },
     engine::{ConsumerControl, EngineError, FailureKind, LogRange, Start},
+    util::clock::unix_ms,
 };
 
 /// Executes a seek and sends the result to its caller. Returns whether it has succeeded.
@@ -50,6 +51,8 @@ fn restart_partition(
             |error| SeekError::NoAnswer { group: group.clone(), partition, reason: error.to_string() },
         )?;
     let offset = offset.max(replay.as_ref().map_or(0, |replay| replay.floor));
+    // A commit beyond the limit would say that the group has finished the clusters in between.
+    let offset = offset.min(assigned.read_limit(partition).unwrap_or(offset));
     let has_rival =
         |copy: TopicCopy| assigned.shared.calls.any_of_other_log(partition, &copy.log_id(partition));
     if !is_from_callback && assigned.copy().is_some_and(has_rival) {
@@ -63,8 +66,23 @@ fn restart_partition(
     let is_passed_on = control.keeps_commit_metadata();
     replays.extend(replay.map(|replay| (partition, Replay { is_passed_on, ..replay })));
     drop(replays);
+    note_sought_time(assigned, partition, to);
     info!(%group, %cluster, %topic, partition, offset, "seeking to the requested offset");
     Ok(offset)
+}
+
+/// The end of the topic, or a time, may lie on a later cluster than the one that the consumer reads.
+fn note_sought_time(assigned: &AssignedPartitions, partition: i32, to: SeekTo) {
+    let now_ms = i64::try_from(unix_ms()).unwrap_or(i64::MAX);
+    let time_ms = match to {
+        _ if !assigned.is_in_former_stay() => None,
+        SeekTo::Latest => Some(now_ms),
+        SeekTo::Timestamp(time_ms) => Some(time_ms.min(now_ms)),
+        SeekTo::Earliest | SeekTo::Offset(_) => None,
+    };
+    let mut times = assigned.shared.sought_times.lock();
+    times.remove(&partition);
+    times.extend(time_ms.map(|time_ms| (partition, time_ms)));
 }
 
 /// Seeks the client to the tracker's next offset on each partition that has a pending seek.

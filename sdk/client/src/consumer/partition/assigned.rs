@@ -23,7 +23,7 @@ use zms_core::{
         start_offset::{StartOffset, StartRule},
         tracker::{Epoch, Tracker},
     },
-    routing::history::Visit,
+    routing::history::{Visit, offset_of},
 };
 
 use super::{
@@ -79,6 +79,9 @@ pub(crate) struct SubscriptionShared {
     /// Where the next clients on its cluster start and stop, if the consumer has had to catch up.
     pub(crate) visit: Mutex<Option<Visit>>,
     pub(crate) replays: PendingReplays,
+    /// The times, in Unix milliseconds, to which partitions were sought on a former cluster. They start no
+    /// earlier on the following ones.
+    pub(crate) sought_times: Mutex<BTreeMap<i32, i64>>,
     pub(crate) tags: Option<Tags>,
     /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
@@ -105,6 +108,7 @@ impl SubscriptionShared {
             offset_stores,
             visit: Mutex::default(),
             replays: Arc::default(),
+            sought_times: Mutex::default(),
             tags,
             began: Instant::now(),
             history: AssignmentHistory::default(),
@@ -466,6 +470,16 @@ impl AssignedPartitions {
         (state.not_due, state.withheld) = (None, None);
         self.request_purge();
         true
+    }
+
+    /// Returns whether the consumer reads a stay of the topic that a later one follows.
+    pub(crate) fn is_in_former_stay(&self) -> bool {
+        self.shared.visit.lock().as_ref().is_some_and(|visit| visit.is_former)
+    }
+
+    /// Returns the offset at which the partition's next stay in the same log begins.
+    pub(crate) fn read_limit(&self, partition: i32) -> Option<i64> {
+        self.read_limits.lock().as_ref().map(|limits| offset_of(limits, partition))
     }
 
     /// Returns a number that changes with every assignment and revocation.

@@ -31,8 +31,11 @@ impl PartitionState {
         let has_records = position.zip(log_end).is_some_and(|(position, end)| position < end);
         // A log that cannot be read does not count as an empty one.
         let may_have_records = position.is_none() || self.is_cut_off();
-        let is_meant_to_wait =
-            is_held || matches!(self.paused, Some(PauseReason::Requested | PauseReason::NotDue));
+        let is_meant_to_wait = is_held
+            || matches!(
+                self.paused,
+                Some(PauseReason::Requested | PauseReason::NotDue | PauseReason::FormerCopy)
+            );
         let planned_wait = if self.is_cut_off() { Duration::ZERO } else { limit.planned_wait };
         let limit = limit.stuck_after.max(MIN_LIMIT).saturating_add(planned_wait);
         self.standstill = ((has_records || may_have_records) && !is_meant_to_wait).then(|| {

@@ -206,6 +206,9 @@ pub enum PauseReason {
     Barrier,
     /// The partition belongs to a retry topic, and its next retry is not due.
     NotDue,
+    /// The next message follows those on a cluster that the topic has left, which the subscription has yet to
+    /// read.
+    FormerCopy,
 }
 
 /// A partition that a migration is waiting to see drained.

@@ -58,6 +58,8 @@ pub struct Visit {
     pub start: Option<Vec<i64>>,
     /// The records below `start` are copies of records that the reader has had, so no partition starts there.
     pub skips_copy: bool,
+    /// Whether the reader has a later stay to go on to.
+    pub is_former: bool,
 }
 
 impl Visit {
@@ -97,7 +99,7 @@ impl Cursor {
             let index = self.index(history).min(current);
             let stay = &history.stays[index];
             if index == current {
-                return Next::Follow(self.visit(history, stay));
+                return Next::Follow(Visit { is_former: false, ..self.visit(history, stay) });
             }
             if self.copied.contains(&stay.id) || self.is_before_start(stay) {
                 self.advance(history, false);
@@ -206,6 +208,6 @@ impl Cursor {
             Origin::Continuing if stay.may_have_copy() => Some(Vec::new()),
             Origin::Continuing => Some(stay.start.clone()),
         };
-        Visit { stay: stay.clone(), start, skips_copy }
+        Visit { stay: stay.clone(), start, skips_copy, is_former: true }
     }
 }

@@ -117,8 +117,8 @@ impl Scenario {
             return;
         };
         let step = cursor.next(&history, current);
-        if let Next::Read(Visit { stay, start, skips_copy })
-        | Next::Follow(Visit { stay, start, skips_copy }) = &step
+        if let Next::Read(Visit { stay, start, skips_copy, .. })
+        | Next::Follow(Visit { stay, start, skips_copy, .. }) = &step
         {
             let start = start.as_ref().map_or(0, |start| offset_of(start, 0));
             let mut offset =
