@@ -50,7 +50,8 @@ fn tail_follows_a_migration_and_leaves_no_group() {
     fixture.done("produce $T --partition 0 after");
     assert_eq!(tail.wait().expect(0).stdout, "a/0@1\t(null)\tbefore\nb/0@0\t(null)\tafter\n");
 
-    let later = fixture.run("topic tail $T --from earliest --max 1").expect(0);
+    assert_eq!(fixture.done("topic tail $T --from earliest --max 1"), "a/0@0\t(null)\told\n");
+    let later = fixture.run("topic tail $T --to-end").expect(0);
     assert_eq!(later.stdout, "b/0@0\t(null)\tafter\n");
     assert_contains(&later.stderr, "was migrated from cluster a");
 }

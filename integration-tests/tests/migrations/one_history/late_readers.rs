@@ -68,6 +68,37 @@ fn a_seek_reaches_the_records_before_a_migration() {
 }
 
 #[test]
+fn a_seek_to_the_end_from_a_former_cluster_passes_the_later_ones_too() {
+    let (topic, _) = migrated("");
+    let calls = Recorder::new();
+    calls.hold_all();
+    let reader = topic.read_into(&calls, Zms::standalone);
+    await_that("both partitions have begun", || (0..2).all(|it| !calls.started(it).is_empty()));
+    Topic::now();
+    for partition in 0..2 {
+        block_on(reader.subscription.seek(partition, SeekTo::Latest)).unwrap();
+    }
+    topic.send(7);
+    calls.release_all();
+    let after_migration = || calls.numbers().into_iter().filter(|number| *number >= 20).collect::<Vec<_>>();
+    await_that("the new messages are handled", || after_migration().len() >= 7);
+    reader.stop();
+    assert!(after_migration().iter().all(|number| *number >= 25), "{:?}", after_migration());
+}
+
+#[test]
+fn a_cluster_stays_registered_while_a_stopped_reader_has_records_there() {
+    let topic = Topic::new("");
+    topic.send(4);
+    let start = || topic.read(|zms, name| zms.standalone(name).positions_as(format!("{name}-table")));
+    start().expect(0..4);
+    topic.send(6);
+    topic.migrate("b", "");
+    assert_contains(&topic.fixture.run("cluster remove a").expect(5).stderr, "6 unread records");
+    start().expect(4..10);
+}
+
+#[test]
 fn the_next_owner_of_a_partition_repeats_an_unfinished_seek_once() {
     let (topic, _) = migrated("");
     let reader = topic.read(Zms::subscribe);
@@ -78,6 +109,7 @@ fn the_next_owner_of_a_partition_repeats_an_unfinished_seek_once() {
     }
     assert_eq!(reader.stop().count(), 25);
     topic.way_to_a().restore().unwrap();
+    assert_contains(&topic.fixture.run("group lag $T").stderr, "a seek has yet to read");
     topic.read(Zms::subscribe).expect(0..25);
     topic.send(1);
     topic.read(Zms::subscribe).expect(25..26);

@@ -8,6 +8,7 @@ use rdkafka::{
     producer::{BaseProducer, BaseRecord, Producer},
 };
 use zms_integration_tests::{
+    cli::assert_contains,
     kafka::{admin, client_with},
     recorder::Recorder,
     wait::{TIMEOUT, await_that, block_on},
@@ -56,6 +57,27 @@ fn a_restored_or_emptied_database_gets_its_records_again() {
     book(&topic, &complete, 11..31);
     book(&topic, &early, 5..31);
     book(&topic, &Rows::new(), 0..31);
+}
+
+#[test]
+fn the_lag_of_a_restored_service_covers_the_former_cluster() {
+    let topic = Topic::new("");
+    topic.fixture.done("group add $T --topic $T");
+    topic.send(10);
+    let rows = book(&topic, &Rows::new(), 0..10);
+    topic.migrate("b", "");
+    topic.send(5);
+    book(&topic, &rows, 10..15);
+    assert_contains(&topic.lag(), "total lag 0");
+
+    let calls = Recorder::new();
+    calls.hold_all();
+    let empty = |_| ready(Ok::<_, Infallible>(Rows::new()));
+    let service = topic.read_into(&calls, |zms, name| zms.subscribe(name).start_offsets(empty));
+    await_that("the service has gone back", || calls.count() > 0);
+    assert_contains(&topic.lag(), "total lag 10");
+    calls.release_all();
+    service.expect(0..15);
 }
 
 #[test]

@@ -21,6 +21,10 @@ pub(crate) struct GroupOffsets {
     pub(crate) logs: Vec<LogRange>,
     /// See [`LogFacts::reached`].
     pub(crate) reached: BTreeSet<String>,
+    /// Whether the group's service stores its offsets.
+    pub(crate) is_stored: bool,
+    /// Whether a seek has yet to read former clusters, where it commits nothing.
+    pub(crate) is_replaying: bool,
 }
 
 impl GroupOffsets {
@@ -32,15 +36,25 @@ impl GroupOffsets {
         timeout: Duration,
     ) -> Result<Self, EngineError> {
         let committed = retry_coordinator_lookup(timeout, || client.committed(group, topic, timeout))?;
-        let reached =
-            committed.iter().filter_map(|it| HistoryWords::decode(&it.metadata, None).stay).collect();
-        let committed = committed.into_iter().map(|it| (it.partition, it.offset)).collect();
-        Ok(Self { committed, logs: client.log_ranges(topic, timeout)?, reached })
+        let words = || committed.iter().map(|it| HistoryWords::decode(&it.metadata, None));
+        Ok(Self {
+            committed: committed.iter().map(|it| (it.partition, it.offset)).collect(),
+            logs: client.log_ranges(topic, timeout)?,
+            reached: words().filter_map(|it| it.stay).collect(),
+            is_stored: committed.iter().any(|it| HistoryWords::has_stored_progress(&it.metadata)),
+            is_replaying: words().any(|it| it.replay.is_some()),
+        })
     }
 
     pub(crate) fn facts(&self) -> LogFacts {
         let logs = Some(self.logs.iter().map(|log| log.low..log.high).collect());
-        LogFacts { offsets: self.committed.clone(), logs, reached: self.reached.clone(), is_stored: false }
+        LogFacts {
+            offsets: self.committed.clone(),
+            logs,
+            reached: self.reached.clone(),
+            is_stored: self.is_stored,
+            is_prepared: false,
+        }
     }
 
     pub(crate) fn committed_sum(&self) -> i64 {

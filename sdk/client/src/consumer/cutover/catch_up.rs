@@ -29,6 +29,7 @@ use super::{
 use crate::consumer::{
     control::{context::Phase, worker_monitor::WorkerMonitor},
     member::connect::Connecting,
+    partition::assigned::AssignedPartitions,
     scheduler::Sleeper,
     status::health::Cause,
 };
@@ -51,6 +52,8 @@ struct Progress {
     limit: Option<Vec<i64>>,
     monitor: DrainMonitor,
     probe: GroupOffsetsProbe,
+    /// Whether the readings began after the consumer had committed the offsets that its service has stored.
+    has_own_commits: bool,
 }
 
 impl CutoverDriver {
@@ -165,7 +168,10 @@ impl CutoverDriver {
         let progress = progress.get_or_insert_with(|| self.watch(stay, route));
         client = self.client.poll(client, latest, true);
         client.commit_in(&stay.id);
-        let Progress { monitor, probe, .. } = progress;
+        if !progress.has_own_commits && client.assigned().is_some_and(has_committed_stored_offsets) {
+            *progress = Progress { has_own_commits: true, ..self.watch(stay, Arc::clone(&progress.route)) };
+        }
+        let Progress { monitor, probe, has_own_commits, .. } = progress;
         if latest.suspended || self.client.context.shared.pauses.is_any() {
             monitor.excuse(now);
         }
@@ -174,6 +180,7 @@ impl CutoverDriver {
             outcome
                 .or_else(|| monitor.caught_up(now, Duration::ZERO).filter(|_| self.has_ended(stay, latest)))
         });
+        let outcome = outcome.filter(|it| *has_own_commits || matches!(it, DrainOutcome::Lost(_)));
         match monitor.obstacle(now).filter(|_| outcome.is_none()) {
             None | Some(DrainObstacle::Stalled) if stay.is_sealed && monitor.lag() > Some(0) => {
                 let reopen = zmsctl!("topic reopen {} --cluster {}", latest.topic, stay.cluster);
@@ -202,8 +209,15 @@ impl CutoverDriver {
         let connections = vec![(Arc::clone(&route.cluster), None)];
         let probe = GroupOffsetsProbe::new(&self.client, &route, monitor.query.clone(), connections);
         let limit = stay.limit.clone();
-        Progress { stay: stay.id.clone(), route, probe: probe.up_to(limit.clone()), limit, monitor }
+        let (probe, has_own_commits) =
+            (probe.up_to(limit.clone()), self.client.options.start_offsets.is_none());
+        Progress { stay: stay.id.clone(), route, probe, limit, monitor, has_own_commits }
     }
+}
+
+/// Until then, the commits may be those of a database that has since been restored.
+fn has_committed_stored_offsets(assigned: &AssignedPartitions) -> bool {
+    assigned.has_asked_callbacks() && assigned.committer.is_up_to_date(&assigned.epochs())
 }
 
 impl ClientDriver {

@@ -159,7 +159,7 @@ impl CutoverDriver {
             // One outage may have hit several clusters, and a failover goes ahead at once.
             Err(LookupFailure::Broker(error)) if is_failover => {
                 warn!(group = %context.group, %cluster, error = %escaped(&error),
-                    "following a failover without knowing whether this former cluster has unread records");
+                    "cannot read the offsets on this former cluster; during a failover the consumer assumes that it has none");
                 *pending = None;
                 return Some(LogFacts::default());
             }

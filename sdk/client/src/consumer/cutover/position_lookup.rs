@@ -9,7 +9,7 @@ use std::{
 
 use tokio::runtime::Handle;
 use zms_core::{
-    consumer::commit_metadata::{HistoryWords, StoredProgress},
+    consumer::commit_metadata::{CommitMetadata, HistoryWords, StoredProgress},
     routing::{history::LogFacts, route::GroupRoute},
 };
 
@@ -128,6 +128,9 @@ impl Lookup {
             logs: logs.map(|logs| logs.values().map(|log| log.low..log.high).collect()),
             reached: commits.iter().filter_map(|it| HistoryWords::decode(&it.metadata, None).stay).collect(),
             is_stored: false,
+            is_prepared: commits.iter().any(|it| {
+                CommitMetadata::decode(it.offset, &it.metadata).is_some_and(|it| it.start.is_some())
+            }),
         };
         if let Some((store, copy)) = self.store.as_ref().zip(copy) {
             let logs = AssignmentChange::new(AssignmentKind::Assigned, &self.origin(), &copy, partitions);
@@ -196,7 +199,7 @@ impl Lookup {
         let admin = self.clients.engine.open_admin(&admin_spec(&self.route.cluster, &self.properties));
         let admin = admin.map_err(|error| LookupFailure::Refused(error.to_string()))?;
         match admin.set_positions(group, topic, behind, REQUEST_TIMEOUT) {
-            // The group has a member there, which has lowered them before it joined.
+            // The group has a member there. Each member then lowers its own commits once it has joined.
             Err(error) if error.kind == FailureKind::Superseded => Ok(()),
             result => Ok(result?),
         }
@@ -216,20 +219,23 @@ fn apply_rows(
     rows: &HashMap<String, i64>,
 ) -> Vec<CommittedOffset> {
     let commits: BTreeMap<_, _> = commits.iter().map(|commit| (commit.partition, commit)).collect();
-    let mut behind = Vec::new();
+    let (mut behind, mut positions) = (Vec::new(), BTreeMap::new());
     for (&partition, log_id) in logs.partitions.iter().zip(&logs.log_ids) {
         let (row, commit) = (rows.get(log_id).copied(), commits.get(&partition));
         let progress = commit.and_then(|it| HistoryWords::decode(&it.metadata, Some(log_id)).stored);
         let position = progress.zip(commit).map(|(progress, commit)| progress.position(row, commit.offset));
         let Some(offset) = position.or(row) else { continue };
-        facts.offsets.insert(partition, offset);
-        facts.is_stored = true;
+        // Without a row, a commit has passed only filtered records, which the service may have yet to reach.
+        positions.insert(partition, progress.filter(|_| row.is_none()).map_or(offset, |it| it.began));
         if commit.is_some_and(|commit| (0..commit.offset).contains(&offset)) {
             let (stored, mut metadata) =
                 (progress.map(|it| StoredProgress { handled: offset, ..it }), String::new());
             HistoryWords { stored, ..HistoryWords::default() }.append_to(&mut metadata, log_id);
             behind.push(CommittedOffset { partition, offset, metadata });
         }
+    }
+    if !positions.is_empty() {
+        (facts.offsets, facts.is_stored) = (positions, true);
     }
     behind
 }

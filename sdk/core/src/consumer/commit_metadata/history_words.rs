@@ -66,6 +66,12 @@ impl HistoryWords {
         }
     }
 
+    /// Returns whether a commit is that of a service with stored offsets, whatever its log.
+    pub fn has_stored_progress(metadata: &str) -> bool {
+        metadata.starts_with(VERSION)
+            && metadata.split_ascii_whitespace().any(|word| word.starts_with(STORED))
+    }
+
     /// Reads the words of a commit in the log `log_id`. Malformed ones are ignored, and so is the progress in
     /// another log, which a mirroring tool has copied.
     pub fn decode(metadata: &str, log_id: Option<&str>) -> Self {

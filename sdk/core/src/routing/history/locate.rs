@@ -54,6 +54,8 @@ pub struct LogFacts {
     pub reached: BTreeSet<String>,
     /// Whether the service's store has determined any of the offsets.
     pub is_stored: bool,
+    /// Whether any of them is a start offset, which a reader commits on a migration's target in advance.
+    pub is_prepared: bool,
 }
 
 /// The cluster whose facts the caller must add before it asks again.
@@ -172,8 +174,7 @@ impl Search<'_> {
             return Ok(None);
         }
         older.iter().try_for_each(|index| self.facts_of(*index).map(drop))?;
-        let mut from_first_offsets = older.into_iter().skip_while(|index| !self.has_offsets(*index));
-        Ok(from_first_offsets.find(|index| self.unread(*index, !self.has_offsets(*index)) > Some(0)))
+        Ok(older.into_iter().find(|index| self.unread(*index, false) > Some(0)))
     }
 
     /// Returns the stay that the reader is in, if the registry alone tells.
@@ -194,7 +195,8 @@ impl Search<'_> {
             reader.consume_from == ConsumeFrom::Latest && !has_switched && !is_placed_before(self.current);
         // The coordinator has waited for the source, but not for a cluster that a switch had left before.
         let has_finished = has_moved && self.stay(source).arrival != Arrival::Switch;
-        let is_registry_enough = reader.store == OffsetStore::Group && (has_finished || wants_nothing);
+        let is_registry_enough =
+            reader.store == OffsetStore::Group && (has_finished || wants_nothing) && !self.observes_service();
         let has_nothing_left = reader.store != OffsetStore::Memory && self.is_all_gone();
         (is_registry_enough || has_nothing_left).then_some(self.current)
     }
@@ -284,6 +286,7 @@ impl Search<'_> {
             && placed.is_none_or(|placed| placed >= index);
         // No coordinator commits for such a reader, so it has reached the end of the copy itself.
         let has_passed_copy = !self.reader.is_group()
+            && !facts.is_prepared
             && stay.arrival == Arrival::Copy
             && facts
                 .offsets
@@ -304,14 +307,31 @@ impl Search<'_> {
             }
     }
 
-    /// The application may pass offsets of a stay that it has left unfinished.
+    /// Returns the oldest stay before `found` that the reader has left unfinished, or else `found`.
     fn with_unfinished_before(&self, found: usize) -> Result<usize, MustRead> {
-        if self.reader.store != OffsetStore::Memory {
-            return Ok(found);
-        }
-        (0..found).try_for_each(|index| self.facts_of(index).map(drop))?;
+        let may_be_unfinished = |index: &usize| match self.reader.store {
+            // The application may pass any offsets.
+            OffsetStore::Memory => true,
+            // No coordinator has waited for it to read the source of a failover.
+            OffsetStore::Instance => {
+                let has_said_so =
+                    self.facts_of(found).is_ok_and(|it| it.reached.contains(&self.stay(found).id));
+                self.stay(*index).has_failed_over && index + 1 == found && !has_said_so
+            }
+            OffsetStore::Group => self.observes_service(),
+            OffsetStore::Service => false,
+        };
+        let earlier: Vec<_> =
+            (0..found).filter(|it| self.is_searched(*it)).filter(may_be_unfinished).collect();
+        earlier.iter().try_for_each(|index| self.facts_of(*index).map(drop))?;
         let is_unfinished = |index: &usize| self.has_offsets(*index) && self.unread(*index, false) != Some(0);
-        Ok((0..found).find(is_unfinished).unwrap_or(found))
+        Ok(earlier.into_iter().find(is_unfinished).unwrap_or(found))
+    }
+
+    /// Returns whether the facts are the commits of a service with stored offsets, without its rows. After a
+    /// restore, the service goes back to a former stay and keeps its commits in the current one.
+    fn observes_service(&self) -> bool {
+        self.placement().is_none() && self.facts_of(self.current).is_ok_and(|facts| facts.is_stored)
     }
 
     /// Creates the cursor at `first`. Before `found`, only the partitions with an offset count.

@@ -35,6 +35,8 @@ struct State {
     topic: Topic,
     /// The reader's offset on each cluster, and the stay that its commit names.
     commits: BTreeMap<ClusterName, (i64, Option<String>)>,
+    /// The start offsets that a running instance has committed on the target of a migration.
+    prepared: BTreeMap<ClusterName, i64>,
     /// `None` while the reader is stopped.
     cursor: Option<Cursor>,
     /// The reader has had the records before this one.
@@ -73,6 +75,7 @@ impl State {
                 .then(|| std::iter::once(0..self.topic.end(cluster)).collect()),
             reached: self.commits.get(cluster).and_then(|(_, stay)| stay.clone()).into_iter().collect(),
             is_stored: store == OffsetStore::Service && self.commits.contains_key(cluster),
+            is_prepared: self.offset(cluster).is_some_and(|at| self.prepared.get(cluster) == Some(&at)),
         };
         "abc".chars().map(name).map(|cluster| (cluster.clone(), facts(&cluster))).collect()
     }
@@ -148,13 +151,20 @@ impl Scenario {
     /// The checks of a migration block a copy of an interrupted log. An operator who accepts that risk keeps
     /// the order for as long as the source is not retired.
     fn lets_copy(self, state: &State) -> bool {
-        !self.retires || state.topic.history().interruption().is_none()
+        !self.retires || state.topic.history().interruptions().is_empty()
     }
 
     fn change(self, state: &mut State, change: Change, to: &ClusterName) {
         let from_at = vec![state.offset(&state.topic.home).filter(|_| !state.has_only_start_offsets)];
         let is_return = state.topic.logs.contains_key(to);
+        let follows =
+            state.cursor.as_ref().is_some_and(|it| it.index(&state.history()) == state.topic.changes);
         let id = state.topic.change(change, to);
+        // The guard of a retirement protects the source of an instance that has stopped since.
+        if self.store == OffsetStore::Instance && change == Change::Copy && follows && !self.retires {
+            state.prepared.insert(to.clone(), state.topic.end(to));
+            state.commits.insert(to.clone(), (state.topic.end(to), None));
+        }
         if !self.is_group() || change == Change::Switch {
             return;
         }
@@ -213,6 +223,7 @@ impl Model for Scenario {
         vec![State {
             topic,
             commits,
+            prepared: BTreeMap::new(),
             cursor: None,
             next: 0,
             may_repeat: false,

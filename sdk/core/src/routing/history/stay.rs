@@ -1,6 +1,6 @@
 //! Derives a topic's stays from the nodes of its migration record.
 
-use std::fmt;
+use std::{collections::BTreeSet, fmt};
 
 use crate::{
     metadata::name::ClusterName,
@@ -9,6 +9,7 @@ use crate::{
 
 /// The time that a topic has spent on one cluster, between two changes of cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct Stay {
     /// The id of the migration or switch that began the stay. Empty for the oldest known stay.
     pub id: String,
@@ -29,6 +30,8 @@ pub struct Stay {
     pub loss: Option<Loss>,
     /// Whether a seal rejects reads of the records. Their offsets can be read, and an operator can lift it.
     pub is_sealed: bool,
+    /// Whether readers have gone on without finishing the stay, because its cluster had failed.
+    pub(super) has_failed_over: bool,
     /// When the migration that ended the stay was complete, in Unix milliseconds.
     pub(super) ended_at_ms: Option<u64>,
     /// Whether the next stay begins with a copy of exactly this stay's records, and can be read.
@@ -104,6 +107,7 @@ struct Change<'a> {
     end: End,
     loss: Option<Loss>,
     has_late_records: bool,
+    is_failover: bool,
 }
 
 impl TopicHistory {
@@ -135,28 +139,34 @@ impl TopicHistory {
     /// Adds a stay on `cluster` unless the topic is there, for a switch that another tool has made.
     pub fn end_on(&mut self, cluster: &ClusterName) {
         if let Some(last) = self.stays.last().filter(|last| last.cluster != *cluster) {
-            self.begin(format!("{}.next", last.id), cluster, Arrival::Switch, &[]);
+            let last_end = self.latest_on(cluster).and_then(|earlier| self.stays[earlier].end.offsets());
+            self.begin(
+                format!("{}.next", last.id),
+                cluster,
+                Arrival::Switch,
+                last_end.unwrap_or_default().to_vec(),
+            );
         }
     }
 
-    /// Returns a cluster whose records are newer than some of the current log's, and older than the rest. A
+    /// Returns the clusters whose records are newer than some of the current log's, and older than the rest. A
     /// copy of that log has no boundary between the two, so readers need the original to keep their order.
-    pub fn interruption(&self) -> Option<&ClusterName> {
-        let (current, former) = self.stays.split_last()?;
+    pub fn interruptions(&self) -> BTreeSet<&ClusterName> {
+        let Some((current, former)) = self.stays.split_last() else { return BTreeSet::new() };
         let with_records = former.iter().filter(|stay| stay.loss.is_none() && !stay.is_empty());
         let clusters = with_records.map(|stay| &stay.cluster);
-        clusters.skip_while(|it| **it != current.cluster).find(|it| **it != current.cluster)
+        clusters.skip_while(|it| **it != current.cluster).filter(|it| **it != current.cluster).collect()
     }
 
     fn add(&mut self, change: Change<'_>, record: &Record) {
         if self.stays.is_empty() {
-            self.begin(String::new(), change.from, Arrival::First, &[]);
+            self.begin(String::new(), change.from, Arrival::First, Vec::new());
         }
         self.end_on(change.from);
         let Some(source) = self.stays.last_mut() else { return };
         source.is_covered = change.arrival == Arrival::Copy && !source.is_return && !change.has_late_records;
         source.ended_at_ms = record.topic.past.iter().find(|it| it.id == change.id).map(|it| it.ended_at_ms);
-        (source.end, source.loss) = (change.end, change.loss);
+        (source.end, source.loss, source.has_failed_over) = (change.end, change.loss, change.is_failover);
 
         // A copy needs an empty target, and the offsets of a log never decrease.
         let is_copy = change.arrival == Arrival::Copy
@@ -168,18 +178,18 @@ impl TopicHistory {
         for stay in self.stays.iter_mut().filter(|stay| is_new_log && stay.cluster == *change.to) {
             stay.loss = Some(Loss::Deleted);
         }
-        self.begin(change.id.to_owned(), change.to, change.arrival, change.start);
+        // The end of the last stay there says nothing about a log that may have replaced a retired one.
+        let last_end = self.latest_on(change.to).and_then(|earlier| self.stays[earlier].end.offsets());
+        let last_end = last_end.filter(|_| change.start.is_empty() && record.retirements(change.to) == 0);
+        let start = last_end.filter(|_| !is_new_log).unwrap_or(change.start).to_vec();
+        self.begin(change.id.to_owned(), change.to, change.arrival, start);
     }
 
-    fn begin(&mut self, id: String, cluster: &ClusterName, arrival: Arrival, start: &[i64]) {
+    fn begin(&mut self, id: String, cluster: &ClusterName, arrival: Arrival, mut start: Vec<i64>) {
         let earlier = self.stays.iter_mut().rfind(|stay| stay.cluster == *cluster);
         let earlier = earlier.filter(|stay| stay.loss != Some(Loss::Deleted));
         let is_return = earlier.is_some();
-        let mut start = start.to_vec();
         if let Some(earlier) = earlier {
-            if start.is_empty() {
-                start = earlier.end.offsets().unwrap_or_default().to_vec();
-            }
             earlier.limit = Some(start.clone());
         } else if arrival == Arrival::Switch {
             // The producers of a gray release have sent there before.
@@ -195,6 +205,7 @@ impl TopicHistory {
             limit: None,
             loss: None,
             is_sealed: false,
+            has_failed_over: false,
             ended_at_ms: None,
             is_covered: false,
         });
@@ -289,7 +300,7 @@ fn changes(migration: &ActiveMigration, now_ms: u64) -> Vec<Change<'_>> {
 impl<'a> Change<'a> {
     fn of_switch(ManualSwitch { id, from, to, start, .. }: &'a ManualSwitch) -> Self {
         let (arrival, end) = (Arrival::Switch, End::Open);
-        Self { id, from, to, arrival, start, end, loss: None, has_late_records: false }
+        Self { id, from, to, arrival, start, end, loss: None, has_late_records: false, is_failover: false }
     }
 
     fn of_move(past: &'a PastCutoverOffsets, record: &Record, now_ms: u64) -> Self {
@@ -310,6 +321,7 @@ impl<'a> Change<'a> {
             loss: if end == End::Open { Some(Loss::GivenUp) } else { is_expired.then_some(Loss::Expired) },
             end,
             has_late_records: has_late_records(&past.drain_to, &past.final_to),
+            is_failover: past.drain_to.is_empty(),
         }
     }
 
@@ -327,6 +339,7 @@ impl<'a> Change<'a> {
             end: if record.mode == Mode::Forced { End::Failover } else { End::of(cutover, last) },
             loss: None,
             has_late_records: has_late_records(cutover, last),
+            is_failover: record.mode == Mode::Forced,
         })
     }
 }

@@ -193,11 +193,33 @@ fn a_reader_that_a_failover_has_overtaken_finishes_the_older_copy() {
 }
 
 #[test]
+fn an_instance_that_has_missed_the_end_of_a_failover_finishes_its_source() {
+    let topic = Topic::along("ab").edit_moves(|past| past.drain_to.clear());
+    assert_eq!(topic.steps(OffsetStore::Instance, &[('a', 4), ('b', 6)]).0, "a:.., b:0..");
+    assert_eq!(topic.steps(OffsetStore::Instance, &[('a', 10), ('b', 6)]).0, "b:..");
+    assert_eq!(Topic::along("ab").steps(OffsetStore::Instance, &[('b', 6)]).1, "b");
+}
+
+#[test]
+fn a_gray_release_on_a_recreated_copy_does_not_start_at_the_end_of_the_retired_one() {
+    let mut topic = Topic::along("ab");
+    topic.retire(&name('a'));
+    topic.change(Change::Switch, &name('a'));
+    topic.migration.history.as_mut().unwrap().switches[0].start.clear();
+    topic.change(Change::Switch, &name('b'));
+    assert_eq!(topic.history().stays[2].start, Vec::<i64>::new());
+}
+
+#[test]
 fn only_a_log_with_another_clusters_records_in_between_is_interrupted() {
     for (path, retired, expected) in [("ab", "", None), ("aba", "", Some('b')), ("aba", "b", None)] {
         let mut topic = Topic::along(path);
         retired.chars().for_each(|cluster| topic.retire(&name(cluster)));
-        assert_eq!(topic.history().interruption(), expected.map(name).as_ref(), "{path} {retired}");
+        assert_eq!(
+            topic.history().interruptions().pop_first(),
+            expected.map(name).as_ref(),
+            "{path} {retired}"
+        );
     }
 }
 

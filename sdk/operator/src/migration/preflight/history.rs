@@ -57,7 +57,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
     let mut checks: Vec<_> =
         java.map(|client| Check::block(NAME, client.to_string(), "update or stop that client")).collect();
     checks.extend(existing_target(context).await);
-    checks.extend(interrupted_log(context));
+    checks.extend(interrupted_log(context).await);
     checks.extend(topic_settings(context, retained).await);
     checks.extend(target_rights(context).await);
     checks.extend(copier(context).await);
@@ -136,18 +136,25 @@ async fn aborted_copy(context: &Context<'_>) -> Option<Check> {
     Some(Check::warn(NAME, detail, delete_target(context).await))
 }
 
-fn interrupted_log(context: &Context<'_>) -> Option<Check> {
+async fn interrupted_log(context: &Context<'_>) -> Option<Check> {
     let record = Versioned::new(context.state.migration()?.clone(), 0);
     let history = context.state.history.content().map(|it| it.value.clone());
     let history = TopicHistory::new(&ActiveMigration { history, ..ActiveMigration::new(record) }, unix_ms());
-    let (source, other) = (context.source, history.interruption()?);
-    let detail = format!(
-        "the copy would lack the records on {other}, which belong between those on {source}; once the copy on \
-         {source} is retired, a new group would get them out of order"
-    );
-    let retire = zmsctl!("topic retire {} --cluster {}", context.topic, other);
-    let remedy = format!("wait until the records on {other} have expired, or delete them: {retire}");
-    Some(Check::block(NAME, detail, remedy).unless_accepted(Risk::HistoryLoss))
+    let source = context.source;
+    for other in history.interruptions() {
+        let topic = context.topic.clone();
+        let config =
+            context.clusters.query(other, move |client, timeout| client.topic_config(&topic, timeout));
+        if !matches!(config.await, Ok(None)) && retained(context, other).await != Ok(0) {
+            let detail = format!(
+                "the copy would lack the records on {other}, which belong between those on {source}; without the \
+                 copy on {source}, a new group would get them out of order"
+            );
+            let remedy = format!("wait until the records on {other} have expired, or delete the topic there");
+            return Some(Check::block(NAME, detail, remedy).unless_accepted(Risk::HistoryLoss));
+        }
+    }
+    None
 }
 
 async fn existing_target(context: &Context<'_>) -> Vec<Check> {

@@ -4,7 +4,7 @@ use zms_core::routing::history::{MustRead, Next, Visit};
 use zms_sdk_client::{ClusterName, consumer::ConsumeFrom};
 
 use super::{Part, Start, TopicLag};
-use crate::ops::backlog::history::GroupHistory;
+use crate::{error::CommandError, ops::backlog::history::GroupHistory};
 
 /// The clusters that were read to find one group's place in its topic's history.
 #[derive(Default)]
@@ -13,6 +13,12 @@ pub(crate) struct FormerParts(pub(crate) Vec<Part>);
 impl FormerParts {
     /// Moves the parts that count into `lag`, or returns the cluster that must be read first.
     pub(crate) fn add_to(&mut self, lag: &mut TopicLag, history: &GroupHistory) -> Option<ClusterName> {
+        if lag.parts.iter().any(|part| part.offsets.is_replaying) {
+            let reason =
+                "a seek has yet to read the topic's former clusters, and its progress there is unknown";
+            lag.failures.push(CommandError::Other(reason.to_owned()).into());
+            return None;
+        }
         let parts = || lag.parts.iter().chain(&self.0);
         let facts = parts().map(|part| (part.cluster.clone(), part.offsets.facts())).collect();
         let steps = match history.steps(&facts) {
