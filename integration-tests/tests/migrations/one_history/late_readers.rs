@@ -120,7 +120,7 @@ fn a_log_that_another_cluster_has_interrupted_is_not_copied_unasked() {
     let (topic, _) = migrated("");
     topic.read(Zms::subscribe).expect(0..25);
     topic.migrate("a", "");
-    let plan = topic.fixture.run("topic migrate $T --to b --copy-history --dry-run");
+    let plan = topic.fixture.run("topic migrate $T --to b --copy-history --plan");
     assert_contains(&plan.expect(5).stdout, "the copy would lack the records on b");
 }
 

@@ -61,6 +61,14 @@ impl Inventory<'_> {
         self.examine_former(cluster, |topic| !users.need(topic) && !is_internal(topic.as_str())).await
     }
 
+    /// Finds the former copies that a registered group, or a reader with offsets of its own, has yet to finish.
+    pub(crate) async fn left_for_readers(&self, cluster: &ClusterName) -> Result<Vec<LeftBehind>, Problem> {
+        let mut found = self.left_behind(cluster, |_| true).await?;
+        let has_reader = |it: &LeftBehind| it.losses.iter().flatten().any(|loss| loss.kind == Kind::Unread);
+        found.extend(self.left_without_group(cluster).await?.into_iter().filter(has_reader));
+        Ok(found)
+    }
+
     /// Describes the plain groups that have not finished a former copy on `cluster`. Stores the progress of
     /// the others, which cannot be read once the cluster is removed.
     pub(crate) async fn plain_groups_that_need(&self, cluster: &ClusterName) -> Result<Vec<String>, Problem> {

@@ -81,7 +81,7 @@ impl Losses {
         cluster: &ClusterName,
     ) -> Result<Self, CommandError> {
         let inventory = Inventory::new(context).await?;
-        let mut reasons: Vec<_> = match inventory.left_behind(cluster, |_| true).await {
+        let mut reasons: Vec<_> = match inventory.left_for_readers(cluster).await {
             Ok(found) => {
                 found.iter().map(|it| format!("{}; {}", it.describe(cluster), it.remedy(cluster))).collect()
             }
