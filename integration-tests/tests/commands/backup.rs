@@ -166,6 +166,7 @@ fn apply_refuses_endless_input_and_counts_the_entries_of_a_large_file() {
 }
 
 #[test]
+#[ignore = "slow: ./dev test long"]
 fn apply_refuses_the_costliest_files_within_a_gibibyte() {
     let numbered = |count, line: fn(usize) -> String| (0..count).map(line).collect::<String>();
     let (operator, file) = (Operator::new(), tempfile::NamedTempFile::new().unwrap());

@@ -39,7 +39,8 @@ fn a_topic_whose_history_cannot_be_read_is_not_cleared_of_a_restore() {
     let operator = Operator::with_clusters();
     let name = operator.topic_and_group("1");
     operator.create_nodes(&[(&format!("/zms/migration/{name}/history"), "{")]);
-    let report = operator.json(&["doctor", "--topic", &name, "-o", "json"]);
+    let report = operator.run(&["doctor", "--topic", &name, "-o", "json"]).expect(20).json();
+    assert_found(&report, "error", "registry", "history: not readable");
     assert_found(&report, "warning", &format!("topic {name}"), "was not checked for signs of a restore");
 }
 
