@@ -81,6 +81,17 @@ fn the_lag_of_a_restored_service_covers_the_former_cluster() {
 }
 
 #[test]
+fn an_emptied_database_gets_the_keys_of_a_grown_topic_in_order() {
+    let topic = Topic::new("");
+    topic.fixture.done("group add $T --topic $T");
+    topic.send(70);
+    topic.fixture.done("topic grow $T --partitions 5");
+    topic.send(70);
+    book(&topic, &Rows::new(), 0..140);
+    book(&topic, &Rows::new(), 0..140);
+}
+
+#[test]
 fn a_group_that_begins_to_store_its_offsets_continues_at_its_commit() {
     let topic = Topic::new("");
     topic.fixture.done("group add $T --topic $T");

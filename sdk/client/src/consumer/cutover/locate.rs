@@ -61,6 +61,11 @@ pub(super) fn history_up_to(route: &GroupRoute) -> Option<(TopicHistory, usize)>
     Some((history, current))
 }
 
+/// Returns whether partitions were added to the topic on the route's cluster.
+pub(super) fn has_barrier(route: &GroupRoute) -> bool {
+    route.moving.as_ref().is_some_and(|it| !it.record.value.barriers_on(&route.cluster.name).is_empty())
+}
+
 impl CutoverDriver {
     /// Returns `None` if the topic has no history for this consumer, or if the subscription is stopped first.
     pub(super) async fn locate(&mut self, sleeper: &Sleeper) -> Option<Cursor> {
@@ -72,8 +77,6 @@ impl CutoverDriver {
                 (facts, pending) = (BTreeMap::new(), None);
             }
             let options = &self.client.options;
-            let has_offsets = !options.mode.start_at.is_empty();
-            let (history, current) = if has_offsets { history_up_to(&route) } else { history_of(&route) }?;
             let mode = Mode::of(&options.mode, &route).ok()?;
             let (store, partitions) = match &mode {
                 Mode::Member if options.start_offsets.is_some() => (OffsetStore::Service, None),
@@ -85,9 +88,19 @@ impl CutoverDriver {
             };
             let consume_from = options.mode.consume_from.unwrap_or(route.consume_from);
             let reader = Reader { partitions, ..Reader::new(store, consume_from, route.moving.as_ref()?) };
-            let cluster = match history.locate(current, &reader, &facts) {
-                Ok(cursor) => return Some(cursor),
-                Err(MustRead(cluster)) => cluster,
+            let own = &route.cluster.name;
+            // The lookup also lowers the commits that a barrier is checked against.
+            let cluster = if store == OffsetStore::Service && has_barrier(&route) && !facts.contains_key(own)
+            {
+                own.clone()
+            } else {
+                let has_offsets = !options.mode.start_at.is_empty();
+                let (history, current) =
+                    if has_offsets { history_up_to(&route) } else { history_of(&route) }?;
+                match history.locate(current, &reader, &facts) {
+                    Ok(cursor) => return Some(cursor),
+                    Err(MustRead(cluster)) => cluster,
+                }
             };
             let found = if store == OffsetStore::Memory {
                 let offsets = options.mode.start_at.get(cluster.as_str()).cloned().unwrap_or_default();

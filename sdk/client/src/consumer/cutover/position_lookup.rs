@@ -13,7 +13,10 @@ use zms_core::{
     routing::{history::LogFacts, route::GroupRoute},
 };
 
-use super::{ClientDriver, locate::history_of};
+use super::{
+    ClientDriver,
+    locate::{has_barrier, history_of},
+};
 use crate::{
     consumer::{
         handler::{
@@ -189,18 +192,19 @@ impl Lookup {
         Err(failure("it was cancelled".to_owned()))
     }
 
-    /// The members tell from the commits when their group has finished a former cluster. One that joins late
-    /// would otherwise find the old commits of the others' partitions, and go on too early.
+    /// The members tell from the commits when their group has finished a former cluster, or has reached a
+    /// barrier. One would otherwise find the old commits of the others' partitions, and go on too early.
     fn lower_commits(&self, behind: &[CommittedOffset]) -> Result<(), LookupFailure> {
-        if behind.is_empty() || !self.has_former_stay() {
+        if behind.is_empty() || !(self.has_former_stay() || has_barrier(&self.route)) {
             return Ok(());
         }
         let ConsumerSpec { group, topic, .. } = &self.clients.spec;
         let admin = self.clients.engine.open_admin(&admin_spec(&self.route.cluster, &self.properties));
         let admin = admin.map_err(|error| LookupFailure::Refused(error.to_string()))?;
         match admin.set_positions(group, topic, behind, REQUEST_TIMEOUT) {
-            // The group has a member there. Each member then lowers its own commits once it has joined.
-            Err(error) if error.kind == FailureKind::Superseded => Ok(()),
+            // The group has a member there, or the service lacks the right. Each member then lowers its own
+            // commits once it has joined.
+            Err(error) if matches!(error.kind, FailureKind::Superseded | FailureKind::Denied) => Ok(()),
             result => Ok(result?),
         }
     }

@@ -131,11 +131,16 @@ impl BarrierCheck {
     fn remainders(&self, barrier: &Barrier, readings: &mut Readings) -> Result<Remainders, String> {
         let (offsets, wanted): (BTreeMap<i32, i64>, _) = match &self.mode {
             Mode::ManualAssign(manual) => (self.assigned.positions(), manual.partitions.as_ref()),
+            // The group's commits may be those of a database that has since been restored.
+            Mode::Member if self.assigned.stored.is_some() && !self.assigned.has_asked_callbacks() => {
+                (BTreeMap::new(), None)
+            }
             Mode::Member => {
                 let (admin, spec) = (self.admin(&mut readings.admin)?, &self.clients.spec);
                 let commits = admin.committed(&spec.group, &spec.topic, REQUEST_TIMEOUT);
                 let commits = commits.map_err(|error| error.to_string())?.into_iter();
-                (commits.map(|commit| (commit.partition, commit.offset)).collect(), None)
+                let own = self.assigned.stored.iter().flat_map(|_| self.assigned.positions());
+                (commits.map(|commit| (commit.partition, commit.offset)).chain(own).collect(), None)
             }
         };
         let remainder = |(partition, index): (i32, usize)| {
