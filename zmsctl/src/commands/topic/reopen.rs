@@ -67,7 +67,7 @@ impl ReopenArgs {
         };
         if let Some(live) = live.filter(|live| *live != cluster && outcome == ReopenOutcome::Reopened) {
             note(&format!(
-                "warning: {topic} is on {live}, so no group consumes records written to {cluster}"
+                "warning: {topic} is on {live}, so its groups may never consume new records on {cluster}"
             ));
         }
         let value = json!({ "topic": topic.as_str(), "cluster": cluster.as_str(), "outcome": outcome });

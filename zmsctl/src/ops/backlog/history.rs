@@ -10,7 +10,7 @@ use zms_core::{
 use zms_sdk_client::{ClusterName, GroupName, consumer::ConsumeFrom, engine::CommittedOffset};
 use zms_sdk_operator::admin::{Admin, AdminError, GroupMeta, LiveClient};
 
-use super::offsets::retry_coordinator_lookup;
+use super::{offset_reader::OffsetReader, offsets::retry_coordinator_lookup};
 use crate::{context::run_blocking, error::CommandError, ops::brokers::endpoint::Endpoint, time};
 
 /// The stays of one topic, up to the one on a group's cluster.
@@ -84,6 +84,20 @@ pub(crate) async fn follows_history(
         }
     }
     true
+}
+
+/// Returns whether the group's consumers are known to read `former` before the cluster in its entry.
+pub(crate) async fn comes_first(
+    admin: Admin,
+    group: (&GroupName, &GroupMeta),
+    former: &ClusterName,
+    timeout: Duration,
+) -> bool {
+    follows_history(&admin, group, former, timeout).await
+        && OffsetReader::new(admin, timeout)
+            .unfinished_clusters(group)
+            .await
+            .is_ok_and(|it| it.contains(former))
 }
 
 async fn commits_on(

@@ -15,7 +15,7 @@ use tokio::{
 use zms_core::consumer::assignor::ASSIGNOR_PROPERTY;
 use zms_sdk_client::{
     ClusterName, GroupName,
-    engine::{ClusterAdmin, EngineError},
+    engine::{ClusterAdmin, EngineError, GroupMember},
     producer::FailureKind,
 };
 use zms_sdk_operator::admin::{Admin, BrokerKind, GroupMeta, LiveClient, absent_consumers};
@@ -28,7 +28,7 @@ use crate::{
     context::run_blocking,
     error::CommandError,
     ops::{
-        backlog::stranded::clusters_of,
+        backlog::{offset_reader::OffsetReader, stranded::clusters_of},
         brokers::{endpoint::Endpoint, group_creation},
     },
 };
@@ -254,13 +254,30 @@ impl Comparison<'_> {
         if registered.is_empty() {
             return Ok(None);
         }
+        let mut members =
+            self.members_on(clusters_of(&meta.cluster, meta.gate.as_ref()), group, meta).await?;
+        if absent_consumers(&registered, &members).is_some() {
+            let reader = OffsetReader::new(self.admin.clone(), self.timeout);
+            members.extend(
+                self.members_on(reader.unfinished_clusters((group, meta)).await?, group, meta).await?,
+            );
+        }
+        Ok(absent_consumers(&registered, &members))
+    }
+
+    async fn members_on(
+        &self,
+        clusters: BTreeSet<ClusterName>,
+        group: &GroupName,
+        meta: &GroupMeta,
+    ) -> Result<Vec<GroupMember>, CommandError> {
         let mut members = Vec::new();
-        for cluster in clusters_of(&meta.cluster, meta.gate.as_ref()) {
+        for cluster in clusters {
             let (group, topic, timeout) = (group.clone(), meta.topic.clone(), self.timeout);
             members
                 .extend(self.request(&cluster, move |client| client.members(&group, &topic, timeout)).await?);
         }
-        Ok(absent_consumers(&registered, &members))
+        Ok(members)
     }
 
     async fn request<T: Send + 'static>(

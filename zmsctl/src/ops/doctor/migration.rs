@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use zms_core::zmsctl;
-use zms_sdk_client::ClusterName;
+use zms_sdk_client::{ClusterName, GroupName, TopicName};
 use zms_sdk_operator::migration::{Check, CheckStatus, Inventory, MigrationOptions, Migrator};
 
 use super::{Request, finding::Finding, plain_groups, snapshot::RegistrySnapshot, subject::Subject};
@@ -10,6 +10,7 @@ use crate::{
     context::Context,
     error::CommandError,
     ops::{
+        backlog::history::comes_first,
         inventory::remainder::import_command,
         migration::{checklist::Checklist, remedy},
     },
@@ -49,6 +50,12 @@ pub(super) async fn check(
                         groups.retain(|group| *group != status.group);
                     }
                 }
+                for (topic, groups) in &mut inventory.stranded_groups {
+                    let reads =
+                        groups.iter().map(|group| reads_first(context, snapshot, (group, topic), cluster));
+                    let mut is_catching_up = join_all(reads).await.into_iter();
+                    groups.retain(|_| is_catching_up.next() != Some(true));
+                }
                 findings.extend(differences(cluster, &inventory, args));
             }
             Err(error) => findings.push(
@@ -66,6 +73,18 @@ pub(super) async fn check(
         findings.extend(preflight(&migrator, args, clusters, target).await?);
     }
     Ok(findings)
+}
+
+/// Returns whether a registered group is known to finish the former `cluster`, and to go on by itself.
+async fn reads_first(
+    context: &Context,
+    snapshot: &RegistrySnapshot,
+    (group, topic): (&str, &TopicName),
+    cluster: &ClusterName,
+) -> bool {
+    let entry = GroupName::new(group).ok().zip(snapshot.group(group).and_then(|it| it.for_topic(topic)));
+    let (Some((group, meta)), Ok(admin)) = (entry, context.admin().await) else { return false };
+    comes_first(admin, (&group, &meta), cluster, context.timeout()).await
 }
 
 const INCOMPLETE: &str =

@@ -23,7 +23,7 @@ use crate::{
     context::{Context, run_blocking},
     error::CommandError,
     ops::{
-        backlog::{history::follows_history, offset_reader::OffsetReader, offsets::GroupOffsets},
+        backlog::{history::comes_first, offsets::GroupOffsets},
         brokers::endpoint::Endpoint,
     },
     text::{first_few, plural},
@@ -201,9 +201,7 @@ impl Unread {
     pub(crate) async fn check_history(&mut self, context: &Context, timeout: Duration) {
         let Query { cluster, group, meta, .. } = &self.query;
         let Ok(admin) = context.admin().await else { return };
-        let follows = follows_history(&admin, (group, meta), cluster, timeout).await;
-        let unfinished = OffsetReader::new(admin, timeout).unfinished_clusters((group, meta)).await;
-        self.comes_first = follows && unfinished.is_ok_and(|clusters| clusters.contains(cluster));
+        self.comes_first = comes_first(admin, (group, meta), cluster, timeout).await;
     }
 
     /// Returns the partitions that the group has to read from the start of their `logs`, and has no offset
