@@ -125,6 +125,28 @@ fn a_log_that_another_cluster_has_interrupted_is_not_copied_unasked() {
 }
 
 #[test]
+fn a_log_with_records_from_before_added_partitions_is_not_copied_unasked() {
+    let topic = Topic::new("");
+    topic.send(10);
+    topic.fixture.done("topic grow $T --partitions 3");
+    let plan = topic.fixture.run("topic migrate $T --to b --copy-history --plan");
+    assert_contains(&plan.expect(5).stdout, "from before partitions were added");
+}
+
+#[test]
+fn doctor_takes_a_group_that_reads_a_former_copy_for_healthy() {
+    let (topic, _) = migrated("");
+    let calls = Recorder::new();
+    calls.hold_all();
+    let reader = topic.read_into(&calls, Zms::subscribe);
+    await_that("the group has begun", || calls.count() > 0);
+    let report = topic.fixture.done("doctor --topic $T");
+    assert!(!report.contains("which the topic has left"), "{report}");
+    calls.release_all();
+    reader.expect(0..25);
+}
+
+#[test]
 fn a_copied_history_is_read_once_and_needs_no_source() {
     let (topic, time) = migrated("--copy-history");
     topic.way_to_a().cut();

@@ -58,6 +58,7 @@ pub(super) async fn checks(context: &Context<'_>) -> Vec<Check> {
         java.map(|client| Check::block(NAME, client.to_string(), "update or stop that client")).collect();
     checks.extend(existing_target(context).await);
     checks.extend(interrupted_log(context).await);
+    checks.extend(grown_log(context).await);
     checks.extend(topic_settings(context, retained).await);
     checks.extend(target_rights(context).await);
     checks.extend(copier(context).await);
@@ -83,9 +84,8 @@ async fn without_copy(context: &Context<'_>) -> Check {
     let retained = retained(context, source).await;
     let amount =
         retained.as_ref().map_or_else(|_| "all retained records".to_owned(), |count| records(*count));
-    let detail = format!(
-        "{amount} will stay on {source}, so a new group cannot read that history from {target} alone"
-    );
+    let detail =
+        format!("{amount} will stay on {source}, so a new group needs {source} to read that history");
     match retained {
         Ok(0) => Check::pass(NAME, format!("{source} retains no records, so no history stays behind")),
         _ if is_compacted(context) => Check::block(
@@ -155,6 +155,23 @@ async fn interrupted_log(context: &Context<'_>) -> Option<Check> {
         }
     }
     None
+}
+
+/// The copy has other offsets, so the barrier of a partition increase does not apply to it.
+async fn grown_log(context: &Context<'_>) -> Option<Check> {
+    let (source, target) = (context.source, context.target);
+    let barrier = context.state.migration()?.barriers_on(source).pop()?;
+    let logs = context.ends(source).await.ok()?;
+    let has_older = logs
+        .iter()
+        .enumerate()
+        .any(|(at, log)| barrier.remainder(at, None, Some(&(log.start..log.high))).is_some());
+    let detail = format!(
+        "{source} has records from before partitions were added; on {target}, a new group would get a key's older \
+         and newer records out of order"
+    );
+    let remedy = format!("wait until those records have expired, or leave the history on {source}");
+    has_older.then(|| Check::block(NAME, detail, remedy).unless_accepted(Risk::HistoryLoss))
 }
 
 async fn existing_target(context: &Context<'_>) -> Vec<Check> {
