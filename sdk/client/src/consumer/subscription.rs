@@ -229,8 +229,8 @@ impl Subscription {
     ///
     /// If the earliest message or the time lies on a cluster that the topic has left, the handler gets the
     /// partition's records from there first, and the returned offset is where it then continues. If a
-    /// rebalance or a shutdown interrupts that part, the partition's next owner repeats it. On `RocketMQ`, and
-    /// with offsets in memory, the subscription logs an error instead.
+    /// rebalance or a shutdown interrupts that part, the partition's next owner repeats it. On `RocketMQ`,
+    /// and with offsets in memory, the subscription logs an error instead.
     ///
     /// A seek that an assignment callback awaits itself applies to the cluster of that call. To start at offsets that
     /// the service has stored, use [`Subscriber::start_offsets`](crate::Subscriber::start_offsets) instead.

@@ -60,8 +60,8 @@ impl GroupHistory {
 }
 
 /// Returns whether the group's consumers are known to finish the cluster `former` whenever they start, as
-/// those of release 0.2.0 and later do. Only its commits show that for a stopped group, and one that has never
-/// committed is new.
+/// those of release 0.2.0 and later do. Only its commits show that for a stopped group, and one that has
+/// never committed is new.
 pub(crate) async fn follows_history(
     admin: &Admin,
     (group, meta): (&GroupName, &GroupMeta),

@@ -61,7 +61,8 @@ impl Inventory<'_> {
         self.examine_former(cluster, |topic| !users.need(topic) && !is_internal(topic.as_str())).await
     }
 
-    /// Finds the former copies that a registered group, or a reader with offsets of its own, has yet to finish.
+    /// Finds the former copies that a registered group, or a reader with offsets of its own, has yet to
+    /// finish.
     pub(crate) async fn left_for_readers(&self, cluster: &ClusterName) -> Result<Vec<LeftBehind>, Problem> {
         let mut found = self.left_behind(cluster, |_| true).await?;
         let has_reader = |it: &LeftBehind| it.losses.iter().flatten().any(|loss| loss.kind == Kind::Unread);

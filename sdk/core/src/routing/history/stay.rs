@@ -149,8 +149,8 @@ impl TopicHistory {
         }
     }
 
-    /// Returns the clusters whose records are newer than some of the current log's, and older than the rest. A
-    /// copy of that log has no boundary between the two, so readers need the original to keep their order.
+    /// Returns the clusters whose records are newer than some of the current log's, and older than the rest.
+    /// A copy of that log has no boundary between the two, so readers need the original to keep their order.
     pub fn interruptions(&self) -> BTreeSet<&ClusterName> {
         let Some((current, former)) = self.stays.split_last() else { return BTreeSet::new() };
         let with_records = former.iter().filter(|stay| stay.loss.is_none() && !stay.is_empty());

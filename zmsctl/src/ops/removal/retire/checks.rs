@@ -211,7 +211,8 @@ impl Examiner<'_> {
         // RocketMQ's brokers accept writes to a topic that is only read-only.
         let is_complete = record.has_fenced(cluster)
             && record.write_fence(cluster).and_then(|fence| fence.seal).is_none_or(|seal| seal.is_sealed);
-        // A migration lifts the seal of a dead-letter topic, and an operator that of a copy with late readers.
+        // A migration lifts the seal of a dead-letter topic, and an operator that of a copy with late
+        // readers.
         let is_unchanged = copy.topic.history.left(cluster).is_some_and(|past| past.final_to == copy.ends());
         let is_open_for_reading = owner == Owner::Ours
             && !copy.cluster.brokers.capabilities().readable_when_fenced
