@@ -15,7 +15,7 @@ use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _};
 use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 
 use crate::services::KafkaCluster;
-use crate::wait::TIMEOUT;
+use crate::wait::{TIMEOUT, await_that};
 
 pub use backlog::Backlog;
 pub use log::read_log;
@@ -73,5 +73,16 @@ pub fn await_in_sync(cluster: &KafkaCluster, topic: &str) {
             let partitions = it.topics()[0].partitions();
             !partitions.is_empty() && partitions.iter().all(|it| it.isr().len() == it.replicas().len())
         })
+    });
+}
+
+/// Waits until a new cluster answers requests about groups. It creates its topic for offsets at the first
+/// one, which on a busy machine takes longer than the checks of a migration wait.
+pub fn await_group_coordinator(cluster: &KafkaCluster) {
+    let consumer: BaseConsumer = client_with(cluster, &[("group.id", "probe")]).create().unwrap();
+    let mut partitions = TopicPartitionList::new();
+    partitions.add_partition("probe", 0);
+    await_that("the group coordinator answers", || {
+        consumer.committed_offsets(partitions.clone(), REQUEST_TIMEOUT).is_ok()
     });
 }

@@ -6,10 +6,13 @@ use rdkafka::{
 };
 use zms_integration_tests::{
     cli::{Operator, Shell, block_on, client},
+    resources::HEAVY,
     services::{KafkaCluster, KafkaVersion, ZooKeeperServer, ZooKeeperVersion},
 };
 
 fn migrate_to_the_newest(version: KafkaVersion, is_fenced: bool, zookeeper: ZooKeeperVersion, prelude: &str) {
+    // The guide's load lasts less than a minute, and the migration must cut over in that time.
+    let _turn = HEAVY.blocking_lock();
     // The getting-started guide's topic names are fixed, so the clusters cannot be shared.
     let source = KafkaCluster::builder().version(version).start().unwrap();
     let target = KafkaCluster::start(1).unwrap();

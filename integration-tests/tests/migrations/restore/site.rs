@@ -9,6 +9,7 @@ use zms_integration_tests::{
     deployment::{Deployment, LoadProducer, Pace, Workload},
     documents::scripts,
     guarantees::Check,
+    kafka::await_group_coordinator,
     services::{KafkaCluster, Shared, ZooKeeperServer},
     wait::{await_that, block_on, retry},
 };
@@ -67,6 +68,7 @@ impl Site {
             block_on(workloads[1].member_with(zms, |subscriber| subscriber)),
         ];
         site.await_progress();
+        await_group_coordinator(&site.b);
         site
     }
 
