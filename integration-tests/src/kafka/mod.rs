@@ -67,7 +67,7 @@ pub fn leaders(cluster: &KafkaCluster, topic: &str) -> BTreeMap<i32, i32> {
 /// Waits until all replicas of a topic are in sync.
 pub fn await_in_sync(cluster: &KafkaCluster, topic: &str) {
     let client = consumer(cluster, "observer");
-    crate::wait::await_that("all replicas are in sync", || {
+    await_that("all replicas are in sync", || {
         let metadata = client.fetch_metadata(Some(topic), Duration::from_secs(5));
         metadata.is_ok_and(|it| {
             let partitions = it.topics()[0].partitions();
