@@ -157,8 +157,10 @@ impl Scenario {
     fn change(self, state: &mut State, change: Change, to: &ClusterName) {
         let from_at = vec![state.offset(&state.topic.home).filter(|_| !state.has_only_start_offsets)];
         let is_return = state.topic.logs.contains_key(to);
+        // An instance commits its start on the source before it takes part in a migration.
+        let is_at_home = |cursor: &Cursor| cursor.index(&state.history()) == state.topic.changes;
         let follows =
-            state.cursor.as_ref().is_some_and(|it| it.index(&state.history()) == state.topic.changes);
+            state.cursor.as_ref().is_some_and(is_at_home) && state.offset(&state.topic.home).is_some();
         let id = state.topic.change(change, to);
         // The guard of a retirement protects the source of an instance that has stopped since.
         if self.store == OffsetStore::Instance && change == Change::Copy && follows && !self.retires {
