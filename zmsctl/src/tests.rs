@@ -128,7 +128,7 @@ fn every_setting_reaches_the_node() {
     operator.json("zmsctl topic set orders --gate-addresses 10.0.0.1,10.0.0.2 --gate-cluster b --producer linger=5ms --statistics disk");
     let expected = r#"{"schema":1,"cluster":"a","gate":{"addresses":["10.0.0.1","10.0.0.2"],"cluster":"b"},"statisticsLogger":"disk","producer":{"linger":"5ms"}}"#;
     assert_eq!(operator.data("/zms/topic/orders"), expected);
-    assert!(operator.json("zmsctl topic set orders --no-gate")["gate"].is_null());
+    assert!(operator.json("zmsctl topic set orders --no-gate --force")["gate"].is_null());
 
     let line = "zmsctl group add g --topic orders --format properties --consume-from latest --broadcast --suspend --consumer sessionTimeout=10s";
     operator.json(line);
@@ -250,13 +250,11 @@ fn switching_a_topic_in_use_recommends_a_migration() {
     let expected = "to migrate it: `zmsctl topic migrate orders --to b`; to switch it manually: add --force, then \
                     `zmsctl group set audit --cluster b`, `zmsctl group set billing --cluster b`";
     assert!(words.contains("in use by group audit, group billing") && words.ends_with(expected), "{words}");
-    for line in [
-        "zmsctl topic set orders --cluster b --force",
-        "zmsctl group set audit --cluster b",
-        "zmsctl group set billing --cluster b",
-    ] {
-        assert_eq!(operator.json(line)["cluster"], "b", "{line}");
-    }
+    assert_eq!(operator.json("zmsctl topic set orders --cluster b --force")["cluster"], "b");
+    // Without brokers, nothing shows that the stopped group would finish the old cluster.
+    let refusal = operator.run("zmsctl group set audit --cluster b").unwrap_err().to_string();
+    assert!(refusal.contains("unread records are unknown") && refusal.contains("--accept-loss"), "{refusal}");
+    assert_eq!(operator.json("zmsctl group set audit --cluster b --accept-loss")["cluster"], "b");
 }
 
 #[test]
