@@ -43,11 +43,15 @@ pub async fn migrate_back_and_forth(
     // About two seconds of traffic before each migration, so that it meets running clients and existing data.
     let warm_up = 2 * load.rate;
     workload.until_handled(warm_up, &names[0]).await;
+    let mut last_id = None;
     for number in 0..migrations {
         let to = &names[(number + 1) % 2];
         let role = Role::Coordinate(MigrationTask::ordered(to));
         wait_for_exit(workload.start(&format!("migration-{number}"), role).await).await;
         let record = workload.record().await.expect("a migration leaves its record");
+        let id = record.topic.past.last().map(|past| past.id.clone());
+        assert_ne!(id, last_id, "migration {number} has not run");
+        last_id = id;
         let outcome = record.topic.past.last().map(|past| past.outcome);
         assert_eq!((record.phase, outcome), (Phase::Idle, Some(PastOutcome::Moved)), "migration {number}");
         workload.until_handled(warm_up, to).await;

@@ -11,6 +11,7 @@ use zms_sdk::{ClusterName, TopicName};
 use zms_sdk_operator::migration::{CoordinatorConfig, Migrator};
 
 use super::process::{READY, print_line};
+use crate::wait::TIMEOUT;
 
 /// The task of a coordinator process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -64,7 +65,8 @@ impl MigrationTask {
         stop: oneshot::Receiver<()>,
     ) -> Result<(), Box<dyn Error>> {
         let registry = ZooKeeper::connect(ZooKeeperOptions::new(connect)).await?;
-        let migrator = Migrator::with(std::sync::Arc::new(registry), settings(name));
+        // The checks describe every group of the brokers, which other tests share and keep busy.
+        let migrator = Migrator::with(std::sync::Arc::new(registry), settings(name)).waiting(TIMEOUT);
         let run = self.start(&migrator, &TopicName::new(topic)?)?;
         print_line(READY);
         follow(run, stop).await;

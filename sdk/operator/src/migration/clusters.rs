@@ -37,7 +37,7 @@ use zms_sdk_client::{
 };
 
 /// The timeout of a coordinator's queries. It repeats them by itself, and must notice a dead cluster soon.
-pub(super) const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time between two attempts of a [patient](Clusters::patient) query, and the least timeout of one.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The maximum number of concurrent queries of one cluster. Each occupies a blocking thread. The clusters do not share

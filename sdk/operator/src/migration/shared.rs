@@ -14,7 +14,7 @@ use zms_sdk_client::{
 };
 
 use super::{
-    clusters::{Clusters, QUERY_TIMEOUT},
+    clusters::Clusters,
     copy::CopyLimits,
     groups::{Binding, Groups},
     inventory::ScanCache,
@@ -24,6 +24,9 @@ use super::{
 /// The maximum number of topics whose producers one process pauses at a time. Held records use buffer memory
 /// during a pause.
 const MAX_PAUSED_TOPICS: usize = 8;
+/// The default of [`Shared::wait`], which is also that of `zmsctl --wait`. A check that lacks a fact refuses the
+/// migration, so it waits longer than the coordinator's queries, which are repeated.
+const DEFAULT_WAIT: Duration = Duration::from_secs(10);
 
 /// The state that all migrations of a [`Migrator`](super::Migrator) and its clones share.
 #[derive(Debug, Clone)]
@@ -52,7 +55,7 @@ impl Shared {
             pauses: Arc::new(Semaphore::new(MAX_PAUSED_TOPICS)),
             copies: Arc::new(CopyLimits::new()),
             settings,
-            wait: QUERY_TIMEOUT,
+            wait: DEFAULT_WAIT,
             presence: Presence::of_program(),
             begun: Instant::now(),
         }
