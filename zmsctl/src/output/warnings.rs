@@ -116,7 +116,7 @@ pub(crate) async fn create_group_on_brokers(
 /// Names the unhandled messages on a cluster that its topics have left.
 pub(crate) async fn warn_of_messages_left(context: &Context, cluster: &ClusterName) {
     let losses = Losses::of_cluster_removal(context, cluster).await;
-    warn_of_each(&losses.map_or_else(|error| vec![error.to_string()], |losses| losses.0));
+    warn_of_each(&losses.map_or_else(|error| vec![error.to_string()], |(losses, _)| losses.0));
 }
 
 /// Prints the first warnings, and counts the rest.

@@ -29,10 +29,10 @@ pub(super) async fn run(context: &Context, name: &ClusterName, safety: Safety) -
     // These come first, because the other refusals advise --force, which does not override them.
     admin.refuse_if_migrating(name).await?;
     refuse_if_draining(&admin, name).await?;
-    warnings::accept_losses(Box::pin(Losses::of_cluster_removal(context, name)).await?, safety)?;
+    let (losses, unread) = Box::pin(Losses::of_cluster_removal(context, name)).await?;
+    warnings::accept_losses(losses, safety)?;
     let inventory = Inventory::new(context).await?;
-    let (Losses(unread), remainder) =
-        tokio::join!(Box::pin(Losses::without_group(context, name)), Box::pin(inventory.remainder(name)));
+    let remainder = Box::pin(inventory.remainder(name)).await;
     admin.remove_cluster(name, safety).await?;
     for drain in DrainStatus::read_all(&admin)
         .await?

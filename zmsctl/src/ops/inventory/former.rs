@@ -35,6 +35,11 @@ impl LeftBehind {
         }
     }
 
+    /// Returns whether a reader is known to need the copy, or may need it because it could not be read.
+    fn may_have_reader(&self) -> bool {
+        self.losses.as_ref().map_or(true, |losses| losses.iter().any(|loss| loss.kind == Kind::Unread))
+    }
+
     pub(crate) fn remedy(&self, cluster: &ClusterName) -> String {
         match self.losses.as_deref() {
             Ok([loss, ..]) if loss.kind != Kind::DeadLetters => loss.remedy.clone(),
@@ -56,18 +61,21 @@ impl Inventory<'_> {
     }
 
     /// Finds the records that nobody has read in the former copies of the other topics.
-    pub(crate) async fn left_without_group(&self, cluster: &ClusterName) -> Result<Vec<LeftBehind>, Problem> {
+    async fn left_without_group(&self, cluster: &ClusterName) -> Result<Vec<LeftBehind>, Problem> {
         let users = self.users().await?;
         self.examine_former(cluster, |topic| !users.need(topic) && !is_internal(topic.as_str())).await
     }
 
-    /// Finds the former copies that a registered group, or a reader with offsets of its own, has yet to
-    /// finish.
-    pub(crate) async fn left_for_readers(&self, cluster: &ClusterName) -> Result<Vec<LeftBehind>, Problem> {
-        let mut found = self.left_behind(cluster, |_| true).await?;
-        let has_reader = |it: &LeftBehind| it.losses.iter().flatten().any(|loss| loss.kind == Kind::Unread);
-        found.extend(self.left_without_group(cluster).await?.into_iter().filter(has_reader));
-        Ok(found)
+    /// Examines all former copies. Returns those that a registered group, or a reader with offsets of its own,
+    /// may have yet to finish, and then those with records that nobody waits for.
+    pub(crate) async fn left_with_and_without_readers(
+        &self,
+        cluster: &ClusterName,
+    ) -> Result<(Vec<LeftBehind>, Vec<LeftBehind>), Problem> {
+        let mut needed = self.left_behind(cluster, |_| true).await?;
+        let mut others = self.left_without_group(cluster).await?;
+        needed.extend(others.extract_if(.., |it| it.may_have_reader()));
+        Ok((needed, others))
     }
 
     /// Describes the plain groups that have not finished a former copy on `cluster`. Stores the progress of

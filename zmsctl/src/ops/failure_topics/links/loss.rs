@@ -75,43 +75,24 @@ impl Losses {
         Self(lines)
     }
 
-    /// Examines the removal of a cluster's entry, after which no command reaches the former copies there.
+    /// Examines the removal of a cluster's entry, after which no command reaches the former copies there. Also
+    /// describes the copies whose records nobody has read and no reader waits for, which are only warnings.
     pub(crate) async fn of_cluster_removal(
         context: &Context,
         cluster: &ClusterName,
-    ) -> Result<Self, CommandError> {
+    ) -> Result<(Self, Vec<String>), CommandError> {
         let inventory = Inventory::new(context).await?;
-        let mut reasons: Vec<_> = match inventory.left_for_readers(cluster).await {
-            Ok(found) => {
-                found.iter().map(|it| format!("{}; {}", it.describe(cluster), it.remedy(cluster))).collect()
-            }
-            Err(problem) => vec![format!("{cluster} may have unhandled messages: {problem}")],
+        let (mut reasons, unwanted) = match inventory.left_with_and_without_readers(cluster).await {
+            Ok((needed, others)) => (
+                needed.iter().map(|it| format!("{}; {}", it.describe(cluster), it.remedy(cluster))).collect(),
+                others.iter().map(|it| it.describe(cluster)).collect(),
+            ),
+            Err(problem) => (vec![format!("{cluster} may have unhandled messages: {problem}")], Vec::new()),
         };
         let plain = inventory.plain_groups_that_need(cluster).await;
         reasons
             .extend(plain.unwrap_or_else(|error| vec![format!("plain groups may need {cluster}: {error}")]));
-        Ok(Self(reasons))
-    }
-
-    /// Names the former copies on a cluster whose records nobody has read, and no registered group will.
-    pub(crate) async fn without_group(context: &Context, cluster: &ClusterName) -> Self {
-        let found = async {
-            Ok::<_, CommandError>(Inventory::new(context).await?.left_without_group(cluster).await?)
-        };
-        let found = match found.await {
-            Ok(found) => found,
-            Err(error) => {
-                return Self(vec![format!("{cluster} may have records that nobody has read: {error}")]);
-            }
-        };
-        let (read, unknown): (Vec<_>, Vec<_>) = found.iter().partition(|it| it.losses.is_ok());
-        let mut lines: Vec<_> = read.iter().map(|it| it.describe(cluster)).collect();
-        // A cluster that is down fails for all of its topics alike.
-        lines.extend(unknown.first().map(|first| match unknown.len() - 1 {
-            0 => first.describe(cluster),
-            others => format!("{}; {others} more could not be checked either", first.describe(cluster)),
-        }));
-        Self(lines)
+        Ok((Self(reasons), unwanted))
     }
 
     /// Examines the removal of a topic's entry, or of the group that reads it if it is a retry topic.
