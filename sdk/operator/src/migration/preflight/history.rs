@@ -170,7 +170,13 @@ async fn grown_log(context: &Context<'_>) -> Option<Check> {
         "{source} has records from before partitions were added; on {target}, a new group would get a key's older \
          and newer records out of order"
     );
-    let remedy = format!("wait until those records have expired, or leave the history on {source}");
+    let leave = format!("leave the history on {source}");
+    // The last record of a key never expires from a compacted topic.
+    let remedy = if is_compacted(context) {
+        leave
+    } else {
+        format!("wait until those records have expired, or {leave}")
+    };
     has_older.then(|| Check::block(NAME, detail, remedy).unless_accepted(Risk::HistoryLoss))
 }
 

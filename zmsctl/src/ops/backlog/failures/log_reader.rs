@@ -93,7 +93,11 @@ impl LogReader {
             if Instant::now() >= deadline {
                 let LogRange { low, high } = first;
                 let has_responded = self.client.known_end(id).is_some();
-                let hint = if has_responded { "; a transaction may be open there" } else { "" };
+                let hint = match (has_responded, self.log.admin.capabilities().readable_when_fenced) {
+                    (false, _) => "",
+                    (true, true) => "; a transaction may be open there",
+                    (true, false) => "; a migration may have sealed the topic there",
+                };
                 let reason = format!("partition {id} was not read from offset {low} to {high} in time{hint}");
                 let timed_out = EngineError { kind: FailureKind::Unreachable, reason };
                 return Err(self.failed(last_error.unwrap_or(timed_out)));

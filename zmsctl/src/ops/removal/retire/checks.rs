@@ -214,10 +214,11 @@ impl Examiner<'_> {
         // A migration lifts the seal of a dead-letter topic, and an operator that of a copy with late
         // readers.
         let is_unchanged = copy.topic.history.left(cluster).is_some_and(|past| past.final_to == copy.ends());
+        let has_dead_letters =
+            self.inventory.users().await.is_ok_and(|it| it.dead_letters_in(name).is_some());
         let is_open_for_reading = owner == Owner::Ours
             && !copy.cluster.brokers.capabilities().readable_when_fenced
-            && (is_unchanged
-                || self.inventory.users().await.is_ok_and(|it| it.dead_letters_in(name).is_some()));
+            && (is_unchanged || has_dead_letters);
         let is_former_standby = owner == Owner::Ours
             && !copy.topic.was_migrated_on(cluster)
             && copy.ends().iter().all(|end| *end == 0);
@@ -228,6 +229,11 @@ impl Examiner<'_> {
             Ok(_) if is_former_standby => {
                 Check::pass(FENCE, format!("the topic has never been used on {cluster}"))
             }
+            Ok(_) if is_open_for_reading && !has_dead_letters => Check::warn(
+                FENCE,
+                format!("the topic is open on {cluster}, although nothing has been sent there since it left"),
+                format!("make sure that no producer is still configured for {cluster}"),
+            ),
             Ok(_) if is_open_for_reading => {
                 Check::pass(FENCE, format!("the topic is open on {cluster} so that it can be read"))
             }
