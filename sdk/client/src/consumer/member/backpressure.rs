@@ -51,8 +51,7 @@ pub(super) fn update_pauses(
                         .then_some(PauseReason::FormerCopy)
                 })
                 .or_else(|| {
-                    is_at(state, barrier::limit(assigned, barriers, partition))
-                        .then_some(PauseReason::Barrier)
+                    is_at(state, barrier::growth_limit(barriers, partition)).then_some(PauseReason::Barrier)
                 })
                 .or_else(|| state.not_due.map(|_| PauseReason::NotDue))
                 .or(overload)

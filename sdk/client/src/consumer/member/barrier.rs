@@ -112,11 +112,12 @@ pub(super) fn limit(
     barriers: &ConsumerBarriers,
     partition: i32,
 ) -> Option<i64> {
-    barriers
-        .limit(usize::try_from(partition).ok()?)
-        .into_iter()
-        .chain(history_limit(assigned, partition))
-        .min()
+    growth_limit(barriers, partition).into_iter().chain(history_limit(assigned, partition)).min()
+}
+
+/// Returns the offset from which the records of `partition` follow those from before partitions were added.
+pub(super) fn growth_limit(barriers: &ConsumerBarriers, partition: i32) -> Option<i64> {
+    barriers.limit(usize::try_from(partition).ok()?)
 }
 
 /// Returns the offset from which the records of `partition` follow those on another cluster.
