@@ -276,13 +276,15 @@ impl Shared {
                 log.began.entry(self.group.clone()).or_insert(*began);
             }
         }
-        // Otherwise the next commit enters them again.
         let synced = self.cluster.sync_logs(&self.topic, &mut table).await;
-        if synced.registry.is_ok() || synced.was_on_name_servers {
-            let mut reading = self.logs.reading.lock();
-            for (partition, _, began) in starts {
-                reading.starts.entry(partition).and_modify(|start| start.began = Some(began));
-            }
+        if let Some(error) = synced.registry.err().filter(|_| !synced.was_on_name_servers) {
+            warn!(cluster = %self.cluster.name, topic = %self.topic_name, error = %escaped(&error),
+                "cannot store where the service began its logs; the next commit tries again");
+            return;
+        }
+        let mut reading = self.logs.reading.lock();
+        for (partition, _, began) in starts {
+            reading.starts.entry(partition).and_modify(|start| start.began = Some(began));
         }
     }
 
