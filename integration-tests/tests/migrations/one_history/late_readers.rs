@@ -74,11 +74,12 @@ fn a_seek_to_the_end_from_a_former_cluster_passes_the_later_ones_too() {
     calls.hold_all();
     let reader = topic.read_into(&calls, Zms::standalone);
     await_that("both partitions have begun", || (0..2).all(|it| !calls.started(it).is_empty()));
-    Topic::now();
+    let before = Topic::now() - 60_000;
     for partition in 0..2 {
         block_on(reader.subscription.seek(partition, SeekTo::Latest)).unwrap();
     }
-    topic.send(7);
+    // These come after the seek, whatever their timestamps say.
+    topic.send_with(7, |message| message.timestamp_ms(before));
     calls.release_all();
     let after_migration = || calls.numbers().into_iter().filter(|number| *number >= 20).collect::<Vec<_>>();
     await_that("the new messages are handled", || after_migration().len() >= 7);
@@ -95,6 +96,10 @@ fn a_cluster_stays_registered_while_a_stopped_reader_has_records_there() {
     topic.send(6);
     topic.migrate("b", "");
     assert_contains(&topic.fixture.run("cluster remove a").expect(5).stderr, "6 unread records");
+    topic.way_to_a().cut();
+    let unknown = topic.fixture.run("cluster remove a --wait 2s").expect(5);
+    assert_contains(&unknown.stderr, "may have unhandled messages");
+    topic.way_to_a().restore().unwrap();
     start().expect(4..10);
 }
 

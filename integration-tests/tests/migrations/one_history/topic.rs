@@ -56,10 +56,14 @@ impl Topic {
 
     /// Each call has a new handle, so that no message follows a route from before a manual switch.
     pub(super) fn send(&self, count: usize) {
+        self.send_with(count, |message| message);
+    }
+
+    pub(super) fn send_with(&self, count: usize, change: impl Fn(Message) -> Message) {
         let zms = connect(&self.fixture);
         for number in self.sent.replace(self.sent() + count)..self.sent() {
             let message = Message::new(number.to_string()).key((number % KEYS).to_string());
-            block_on(zms.send(&self.fixture.topic, message)).unwrap();
+            block_on(zms.send(&self.fixture.topic, change(message))).unwrap();
         }
         block_on(zms.close(TIMEOUT)).unwrap();
     }

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::consumer::{
     control::{context::Phase, worker_monitor::WorkerMonitor},
-    member::connect::Connecting,
+    member::{connect::Connecting, later_stays::LaterStay},
     partition::assigned::AssignedPartitions,
     scheduler::Sleeper,
     status::health::Cause,
@@ -119,8 +119,9 @@ impl CutoverDriver {
             let outcome = if is_given_up(&route) {
                 Some(DrainOutcome::Lost(Loss::GivenUp))
             } else {
+                let later = history.stays.get(cursor.index(&history) + 1..=current).unwrap_or_default();
                 let outcome;
-                (client, outcome) = self.read_stay(client, &visit, &route, &mut progress);
+                (client, outcome) = self.read_stay(client, &visit, later, &route, &mut progress);
                 outcome
             };
             // A lag of 0 would end the visit, although producers may still send there.
@@ -150,6 +151,7 @@ impl CutoverDriver {
         &mut self,
         mut client: ClientState,
         visit: &Visit,
+        later: &[Stay],
         latest: &Arc<GroupRoute>,
         progress: &mut Option<Progress>,
     ) -> (ClientState, Option<DrainOutcome>) {
@@ -163,6 +165,7 @@ impl CutoverDriver {
         };
         progress.take_if(|it| it.stay != stay.id || it.route != route || it.limit != stay.limit);
         if progress.is_none() {
+            self.client.note_later_stays(later, latest);
             client = self.client.enter_stay(client, ClientTarget::active(Arc::clone(&route)), Some(visit));
         }
         let progress = progress.get_or_insert_with(|| self.watch(stay, route));
@@ -248,6 +251,20 @@ impl ClientDriver {
             *assigned.read_limits.lock() = visit.and_then(|visit| visit.stay.limit.clone());
         }
         client
+    }
+
+    /// Tells the seeks which stays follow the one that the consumer reads.
+    fn note_later_stays(&self, stays: &[Stay], route: &GroupRoute) {
+        let later = stays.iter().map(|stay| {
+            let unusable = || format!("the entry of cluster {} is not usable", stay.cluster);
+            let clients = if stay.cluster == route.cluster.name {
+                self.lookup_clients(route)
+            } else {
+                route_on(route, &stay.cluster).ok_or_else(unusable).and_then(|it| self.lookup_clients(&it))
+            };
+            LaterStay { stay: stay.clone(), clients }
+        });
+        *self.context.shared.later_stays.lock() = later.collect();
     }
 
     /// Closes any open client, and prepares one on `target` that has no start offsets but those of its visit.

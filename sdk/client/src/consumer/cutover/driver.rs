@@ -350,7 +350,7 @@ impl CutoverDriver {
                     | CutoverEffect::Promote(_)
             ) {
                 *self.client.context.shared.visit.lock() = None;
-                self.client.context.shared.sought_times.lock().clear();
+                self.client.context.shared.sought_offsets.lock().clear();
             }
             let group = &self.client.context.group;
             match effect {

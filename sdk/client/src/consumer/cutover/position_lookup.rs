@@ -8,9 +8,11 @@ use std::{
 };
 
 use tokio::runtime::Handle;
+use tracing::warn;
 use zms_core::{
     consumer::commit_metadata::{CommitMetadata, HistoryWords, StoredProgress},
     routing::{history::LogFacts, route::GroupRoute},
+    text::escaped,
 };
 
 use super::{
@@ -72,14 +74,19 @@ struct Lookup {
 }
 
 impl ClientDriver {
+    /// Prepares clients on the cluster of `route` that join no group.
+    pub(super) fn lookup_clients(&self, route: &GroupRoute) -> Result<LookupClientFactory, String> {
+        let spec = consumer_spec(route, &self.options, &Mode::of(&self.options.mode, route)?)?;
+        let spec = ConsumerSpec { membership: Membership::Alone, ..spec };
+        Ok(LookupClientFactory { engine: Arc::clone(&self.engine), spec, offset_store: None })
+    }
+
     /// Starts to read the offsets on the cluster of `route`.
     pub(super) fn look_up_position(&self, route: Arc<GroupRoute>) -> Result<PositionLookup, String> {
         let options = &self.options;
-        let spec = consumer_spec(&route, options, &Mode::of(&options.mode, &route)?)?;
-        let spec = ConsumerSpec { membership: Membership::Alone, ..spec };
         let lookup = Lookup {
+            clients: self.lookup_clients(&route)?,
             route,
-            clients: LookupClientFactory { engine: Arc::clone(&self.engine), spec, offset_store: None },
             properties: options.properties.clone(),
             shared: Arc::clone(&self.context.shared),
             store: options
@@ -202,9 +209,14 @@ impl Lookup {
         let admin = self.clients.engine.open_admin(&admin_spec(&self.route.cluster, &self.properties));
         let admin = admin.map_err(|error| LookupFailure::Refused(error.to_string()))?;
         match admin.set_positions(group, topic, behind, REQUEST_TIMEOUT) {
-            // The group has a member there, or the service lacks the right. Each member then lowers its own
-            // commits once it has joined.
-            Err(error) if matches!(error.kind, FailureKind::Superseded | FailureKind::Denied) => Ok(()),
+            // The group has a member there, and each member lowers its own commits once it has joined.
+            Err(error) if error.kind == FailureKind::Superseded => Ok(()),
+            Err(error) if error.kind == FailureKind::Denied => {
+                warn!(%group, cluster = %self.route.cluster.name, error = %escaped(&error),
+                    "cannot lower the group's commits to its stored offsets; if several members start at once, \
+                     one may read a key's newer records before another has read its older ones");
+                Ok(())
+            }
             result => Ok(result?),
         }
     }

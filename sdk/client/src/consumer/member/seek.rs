@@ -1,11 +1,11 @@
 //! Executes seeks on the poll loop.
 
-use std::time::Instant;
+use std::{collections::BTreeMap, time::Instant};
 
 use tracing::{debug, info};
 use zms_core::text::escaped;
 
-use super::REQUEST_TIMEOUT;
+use super::{REQUEST_TIMEOUT, later_stays};
 use crate::{
     consumer::{
         control::seek_queue::{SeekError, SeekRequest, SeekTo},
@@ -13,8 +13,14 @@ use crate::{
         partition::{assigned::AssignedPartitions, log_ranges::log_ranges, replay::Replay, timer::Timer},
     },
     engine::{ConsumerControl, EngineError, FailureKind, LogRange, Start},
-    util::clock::unix_ms,
 };
+
+/// The result of a seek in one stay.
+pub(super) struct Sought {
+    pub(super) offset: i64,
+    /// The stay has no record from there on.
+    pub(super) is_at_end: bool,
+}
 
 /// Executes a seek and sends the result to its caller. Returns whether it has succeeded.
 pub(super) fn execute(
@@ -46,13 +52,23 @@ fn restart_partition(
     if !assigned.states().contains_key(&partition) {
         return Err(not_held());
     }
-    let offset =
-        identify(assigned, control, partition).and_then(|()| resolve(control, partition, to)).map_err(
-            |error| SeekError::NoAnswer { group: group.clone(), partition, reason: error.to_string() },
-        )?;
+    let find = || {
+        identify(assigned, control, partition)?;
+        let sought = resolve(control, partition, to, assigned.read_limit(partition))?;
+        let goes_on = sought.is_at_end && matches!(to, SeekTo::Latest | SeekTo::Timestamp(_));
+        let later = if goes_on && assigned.is_in_former_stay() {
+            later_stays::resolve_in(&assigned.shared.later_stays.lock(), partition, to)?
+        } else {
+            BTreeMap::new()
+        };
+        Ok((sought.offset, later))
+    };
+    let (offset, later) = find().map_err(|error: EngineError| SeekError::NoAnswer {
+        group: group.clone(),
+        partition,
+        reason: error.to_string(),
+    })?;
     let offset = offset.max(replay.as_ref().map_or(0, |replay| replay.floor));
-    // A commit beyond the limit would say that the group has finished the clusters in between.
-    let offset = offset.min(assigned.read_limit(partition).unwrap_or(offset));
     let has_rival =
         |copy: TopicCopy| assigned.shared.calls.any_of_other_log(partition, &copy.log_id(partition));
     if !is_from_callback && assigned.copy().is_some_and(has_rival) {
@@ -63,26 +79,12 @@ fn restart_partition(
     }
     let mut replays = assigned.shared.replays.lock();
     replays.remove(&partition);
-    let is_passed_on = control.keeps_commit_metadata();
+    let is_passed_on = control.keeps_commit_metadata() && assigned.committer.sends_metadata();
     replays.extend(replay.map(|replay| (partition, Replay { is_passed_on, ..replay })));
     drop(replays);
-    note_sought_time(assigned, partition, to);
+    assigned.shared.sought_offsets.lock().insert(partition, later);
     info!(%group, %cluster, %topic, partition, offset, "seeking to the requested offset");
     Ok(offset)
-}
-
-/// The end of the topic, or a time, may lie on a later cluster than the one that the consumer reads.
-fn note_sought_time(assigned: &AssignedPartitions, partition: i32, to: SeekTo) {
-    let now_ms = i64::try_from(unix_ms()).unwrap_or(i64::MAX);
-    let time_ms = match to {
-        _ if !assigned.is_in_former_stay() => None,
-        SeekTo::Latest => Some(now_ms),
-        SeekTo::Timestamp(time_ms) => Some(time_ms.min(now_ms)),
-        SeekTo::Earliest | SeekTo::Offset(_) => None,
-    };
-    let mut times = assigned.shared.sought_times.lock();
-    times.remove(&partition);
-    times.extend(time_ms.map(|time_ms| (partition, time_ms)));
 }
 
 /// Seeks the client to the tracker's next offset on each partition that has a pending seek.
@@ -128,21 +130,29 @@ fn identify(
     Ok(())
 }
 
-fn resolve(control: &dyn ConsumerControl, partition: i32, to: SeekTo) -> Result<i64, EngineError> {
+/// Stops at `limit`, because a commit beyond it would say that the group has finished the clusters in between.
+pub(super) fn resolve(
+    control: &dyn ConsumerControl,
+    partition: i32,
+    to: SeekTo,
+    limit: Option<i64>,
+) -> Result<Sought, EngineError> {
     let timed_out = || EngineError { kind: FailureKind::Unreachable, reason: "timed out".to_owned() };
     let (logs, failure) = log_ranges(control, &[partition], REQUEST_TIMEOUT);
     let Some(&LogRange { low, high }) = logs.get(&partition) else {
         return Err(failure.unwrap_or_else(timed_out));
     };
-    match to {
-        SeekTo::Earliest => Ok(low),
-        SeekTo::Latest => Ok(high),
-        SeekTo::Offset(offset) => Ok(offset.clamp(low, high.max(low))),
+    let offset = match to {
+        SeekTo::Earliest => low,
+        SeekTo::Latest => high,
+        SeekTo::Offset(offset) => offset.clamp(low, high.max(low)),
         SeekTo::Timestamp(millis) => {
             let found = control.offsets_for_times(&[partition], millis, REQUEST_TIMEOUT)?;
             let (_, offset) =
                 found.into_iter().find(|(found, _)| *found == partition).ok_or_else(timed_out)?;
-            Ok(offset.map_or(high, |offset| offset.max(low)))
+            offset.map_or(high, |offset| offset.max(low))
         }
-    }
+    };
+    let limit = limit.unwrap_or(i64::MAX);
+    Ok(Sought { offset: offset.min(limit), is_at_end: offset >= high.min(limit) })
 }

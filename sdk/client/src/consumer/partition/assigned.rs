@@ -44,6 +44,7 @@ use crate::{
         handler::{
             assignment::AssignmentKind, delivery::Origin, log_id::TopicCopy, running_calls::RunningCalls,
         },
+        member::later_stays::LaterStay,
         options::{drain_limit, offset_store::OffsetStores, tags::Tags},
         scheduler::Wakeup,
         status::{
@@ -79,9 +80,10 @@ pub(crate) struct SubscriptionShared {
     /// Where the next clients on its cluster start and stop, if the consumer has had to catch up.
     pub(crate) visit: Mutex<Option<Visit>>,
     pub(crate) replays: PendingReplays,
-    /// The times, in Unix milliseconds, to which partitions were sought on a former cluster. They start no
-    /// earlier on the following ones.
-    pub(crate) sought_times: Mutex<BTreeMap<i32, i64>>,
+    /// The stays that follow the one in `visit`, if that is a former one.
+    pub(crate) later_stays: Mutex<Vec<LaterStay>>,
+    /// Where the last seek of each partition leads in those stays, by their ids.
+    pub(crate) sought_offsets: Mutex<BTreeMap<i32, BTreeMap<String, i64>>>,
     pub(crate) tags: Option<Tags>,
     /// The origin of [`now_ms`](Self::now_ms).
     pub(crate) began: Instant,
@@ -108,7 +110,8 @@ impl SubscriptionShared {
             offset_stores,
             visit: Mutex::default(),
             replays: Arc::default(),
-            sought_times: Mutex::default(),
+            later_stays: Mutex::default(),
+            sought_offsets: Mutex::default(),
             tags,
             began: Instant::now(),
             history: AssignmentHistory::default(),

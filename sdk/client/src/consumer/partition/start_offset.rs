@@ -20,7 +20,7 @@ use super::{
     offset_reset::detect_recreated_topic,
     replay::Replay,
 };
-use crate::engine::{CommittedOffset, ConsumerControl, EngineError, FailureKind, LogState};
+use crate::engine::{CommittedOffset, ConsumerControl, EngineError, LogState};
 
 /// The inputs that come from the route and the subscription's options.
 #[derive(Debug, Clone, Default)]
@@ -149,13 +149,8 @@ fn look_up(
                 }
             }
         }
-        match sought_offset(assigned, control, &query, remaining()) {
-            Ok(Some(offset)) if offset > start.offset => start = StartOffset::uncommitted(offset),
-            Ok(_) => {}
-            Err(error) => {
-                assigned.store_error(Some(error));
-                continue;
-            }
+        if let Some(offset) = take_sought_offset(assigned, &query).filter(|offset| *offset > start.offset) {
+            start = StartOffset::uncommitted(offset);
         }
         if let Some(commit) = commits.get(&query.partition).filter(|_| start.committed.is_some()) {
             resume_replay(assigned, commit);
@@ -166,21 +161,10 @@ fn look_up(
 }
 
 /// Returns where a seek that the application has made on a former cluster leads in this log.
-fn sought_offset(
-    assigned: &AssignedPartitions,
-    control: &dyn ConsumerControl,
-    &StartQuery { partition, ref log, .. }: &StartQuery<'_>,
-    timeout: Duration,
-) -> Result<Option<i64>, EngineError> {
-    let times = &assigned.shared.sought_times;
-    let Some(time_ms) = times.lock().get(&partition).copied() else { return Ok(None) };
-    let Some((_, offset)) = control.offsets_for_times(&[partition], time_ms, timeout)?.pop() else {
-        return Err(EngineError { kind: FailureKind::Unreachable, reason: "timed out".to_owned() });
-    };
-    if !assigned.is_in_former_stay() {
-        times.lock().remove(&partition);
-    }
-    Ok(Some(offset.unwrap_or(log.end).min(assigned.read_limit(partition).unwrap_or(i64::MAX))))
+fn take_sought_offset(assigned: &AssignedPartitions, query: &StartQuery<'_>) -> Option<i64> {
+    let stay = assigned.shared.visit.lock().as_ref()?.stay.id.clone();
+    let offset = assigned.shared.sought_offsets.lock().get_mut(&query.partition)?.remove(&stay)?;
+    Some(offset.min(query.log.end))
 }
 
 /// Takes over the seek that a partition's last owner has left unfinished. A seek of this member during the

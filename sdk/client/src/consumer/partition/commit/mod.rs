@@ -128,7 +128,7 @@ impl OffsetCommitter {
         self.sends_metadata() && response.as_ref().is_err_and(|error| error.kind == FailureKind::TooLarge)
     }
 
-    fn sends_metadata(&self) -> bool {
+    pub(crate) fn sends_metadata(&self) -> bool {
         !self.omit_metadata.load(Relaxed)
     }
 
