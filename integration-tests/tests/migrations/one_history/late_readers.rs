@@ -88,6 +88,25 @@ fn a_seek_to_the_end_from_a_former_cluster_passes_the_later_ones_too() {
 }
 
 #[test]
+fn a_seek_to_a_time_from_a_former_cluster_finds_its_record_on_a_later_one() {
+    let (topic, _) = migrated("");
+    let time = Topic::now();
+    topic.send(7);
+    let calls = Recorder::new();
+    calls.hold_all();
+    let reader = topic.read_into(&calls, Zms::standalone);
+    await_that("both partitions have begun", || (0..2).all(|it| !calls.started(it).is_empty()));
+    for partition in 0..2 {
+        block_on(reader.subscription.seek(partition, SeekTo::Timestamp(time))).unwrap();
+    }
+    calls.release_all();
+    let after_migration = || calls.numbers().into_iter().filter(|number| *number >= 20).collect::<Vec<_>>();
+    await_that("the messages from that time are handled", || after_migration().len() >= 7);
+    reader.stop();
+    assert!(after_migration().iter().all(|number| *number >= 25), "{:?}", after_migration());
+}
+
+#[test]
 fn a_cluster_stays_registered_while_a_stopped_reader_has_records_there() {
     let topic = Topic::new("");
     topic.send(4);

@@ -31,13 +31,16 @@ pub(super) fn resolve_in(
     to: SeekTo,
 ) -> Result<BTreeMap<String, i64>, EngineError> {
     let mut offsets = BTreeMap::new();
+    let mut is_found = false;
     // Nothing waits for the source of a failover.
     for later in stays.iter().filter(|it| it.stay.loss.is_none() && it.stay.end != End::Failover) {
-        let Some(sought) = later.resolve(partition, to)? else { continue };
-        offsets.insert(later.stay.id.clone(), sought.offset);
-        if !sought.is_at_end {
+        // The consumer may read the record from its copy instead.
+        if is_found && !later.stay.may_have_copy() {
             break;
         }
+        let Some(sought) = later.resolve(partition, to)? else { continue };
+        offsets.insert(later.stay.id.clone(), sought.offset);
+        is_found |= !sought.is_at_end;
     }
     Ok(offsets)
 }

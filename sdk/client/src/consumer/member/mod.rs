@@ -419,12 +419,19 @@ impl Member {
         &*self.client
     }
 
-    /// Executes a seek and sends the result to its caller.
-    pub(crate) fn seek(&mut self, request: SeekRequest, replay: Option<Replay>, directive: PollDirective) {
-        if seek::execute(&self.assigned, self.control(), request, replay) {
+    /// Executes a seek and sends the result to its caller. Returns whether it has succeeded.
+    pub(crate) fn seek(
+        &mut self,
+        request: SeekRequest,
+        replay: Option<Replay>,
+        directive: PollDirective,
+    ) -> bool {
+        let has_succeeded = seek::execute(&self.assigned, self.control(), request, replay);
+        if has_succeeded {
             self.regulate(directive);
             self.commits.not_later_than(Instant::now());
         }
+        has_succeeded
     }
 
     fn dispatch(&mut self) {

@@ -33,8 +33,9 @@ impl PollLoop for SubscriptionContext {
     fn serve_seeks(&self, assigned: &AssignedPartitions, control: &dyn ConsumerControl) {
         while let Some(request) = self.seeks.next() {
             // A request that is dropped tells its caller that the subscription is closed.
-            if self.stop.deadline().is_none() {
-                seek::execute(assigned, control, request, None);
+            if self.stop.deadline().is_none() && !seek::execute(assigned, control, request, None) {
+                // Callers that repeat seeks which time out must not keep the partitions from being released.
+                break;
             }
         }
     }

@@ -162,8 +162,10 @@ fn look_up(
 
 /// Returns where a seek that the application has made on a former cluster leads in this log.
 fn take_sought_offset(assigned: &AssignedPartitions, query: &StartQuery<'_>) -> Option<i64> {
-    let stay = assigned.shared.visit.lock().as_ref()?.stay.id.clone();
-    let offset = assigned.shared.sought_offsets.lock().get_mut(&query.partition)?.remove(&stay)?;
+    // A secondary shares the visit, but reads another cluster.
+    let visit =
+        assigned.shared.visit.lock().clone().filter(|it| it.stay.cluster == assigned.origin.cluster)?;
+    let offset = assigned.shared.sought_offsets.lock().get_mut(&query.partition)?.remove(&visit.stay.id)?;
     Some(offset.min(query.log.end))
 }
 

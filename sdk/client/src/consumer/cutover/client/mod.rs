@@ -401,7 +401,11 @@ impl ClientDriver {
         let may_replay = !self.is_secondary && connected.member.assigned.read_limits.lock().is_none();
         while let Some(seek) = self.context.seeks.next() {
             let replay = Replay::of_seek(&connected.member.target.route, seek.partition, seek.to);
-            connected.member.seek(seek, replay.filter(|_| may_replay), directive);
+            if !connected.member.seek(seek, replay.filter(|_| may_replay), directive) {
+                // Callers that repeat seeks which time out must not keep the member from polling.
+                self.context.shared.wakeup.notify();
+                break;
+            }
         }
         ClientState::Connecting(match connected.member.poll_once(directive) {
             Err(error) if error.kind == FailureKind::Fenced => self.stop_fenced(connected.member, error),
