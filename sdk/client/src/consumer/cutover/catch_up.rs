@@ -28,8 +28,8 @@ use super::{
 };
 use crate::consumer::{
     control::{context::Phase, worker_monitor::WorkerMonitor},
-    member::{connect::Connecting, later_stays::LaterStay},
-    partition::assigned::AssignedPartitions,
+    member::connect::Connecting,
+    partition::{assigned::AssignedPartitions, later_stay::LaterStay},
     scheduler::Sleeper,
     status::health::Cause,
 };
@@ -262,7 +262,11 @@ impl ClientDriver {
             } else {
                 route_on(route, &stay.cluster).ok_or_else(unusable).and_then(|it| self.lookup_clients(&it))
             };
-            LaterStay { stay: stay.clone(), clients }
+            LaterStay {
+                stay: stay.clone(),
+                engine: Arc::clone(&self.engine),
+                spec: clients.map(|it| it.spec),
+            }
         });
         *self.context.shared.later_stays.lock() = later.collect();
     }

@@ -3,9 +3,9 @@
 //! The later clusters are asked at once. By the time that the consumer reaches them, they may have newer
 //! records, and their timestamps would not tell those from the ones that the seek has passed.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
-use zms_core::routing::history::{End, Stay, offset_of};
+use zms_core::routing::history::{End, offset_of};
 
 use super::{
     REQUEST_TIMEOUT,
@@ -13,16 +13,9 @@ use super::{
     start_offset_lookup::LookupClientFactory,
 };
 use crate::{
-    consumer::control::seek_queue::SeekTo,
+    consumer::{control::seek_queue::SeekTo, partition::later_stay::LaterStay},
     engine::{ConsumerClient, ConsumerControl, EngineError, FailureKind},
 };
-
-/// A stay that follows the one that the consumer reads.
-pub(crate) struct LaterStay {
-    pub(crate) stay: Stay,
-    /// Fails if the cluster's entry is not usable.
-    pub(crate) clients: Result<LookupClientFactory, String>,
-}
 
 /// Returns the offset that the seek leads to in each stay, by its id, up to the stay that has the record.
 pub(super) fn resolve_in(
@@ -52,8 +45,9 @@ impl LaterStay {
         if let Some(ends) = limit.or(self.stay.end.offsets()).filter(|_| to == SeekTo::Latest) {
             return Ok(Some(Sought { offset: offset_of(ends, partition), is_at_end: true }));
         }
-        let unusable = |reason: &String| EngineError { kind: FailureKind::Other, reason: reason.clone() };
-        let client = self.clients.as_ref().map_err(unusable)?.open()?;
+        let spec = self.spec.clone().map_err(|reason| EngineError { kind: FailureKind::Other, reason })?;
+        let client =
+            LookupClientFactory { engine: Arc::clone(&self.engine), spec, offset_store: None }.open()?;
         let sought = client.topic_metadata(REQUEST_TIMEOUT).and_then(|topic| {
             let limit = limit.map(|limit| offset_of(limit, partition));
             let topic = topic.filter(|topic| partition < topic.partitions);

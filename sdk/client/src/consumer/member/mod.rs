@@ -10,7 +10,7 @@ pub(crate) mod connect;
 mod dispatch;
 pub(crate) mod group_lookup;
 mod idle_workers;
-pub(crate) mod later_stays;
+mod later_stays;
 pub(crate) mod manual_assign;
 mod metadata;
 mod pacing;

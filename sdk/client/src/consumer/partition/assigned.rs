@@ -30,6 +30,7 @@ use super::{
     commit::OffsetCommitter,
     epoch::PartitionEpoch,
     history::AssignmentHistory,
+    later_stay::LaterStay,
     notifier::{AssignmentNotifier, Notification},
     offset_reset::report_starts,
     pauses::Pauses,
@@ -44,7 +45,6 @@ use crate::{
         handler::{
             assignment::AssignmentKind, delivery::Origin, log_id::TopicCopy, running_calls::RunningCalls,
         },
-        member::later_stays::LaterStay,
         options::{drain_limit, offset_store::OffsetStores, tags::Tags},
         scheduler::Wakeup,
         status::{

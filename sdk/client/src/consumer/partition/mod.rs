@@ -4,6 +4,7 @@ pub(crate) mod assigned;
 pub(crate) mod commit;
 pub(crate) mod epoch;
 pub(crate) mod history;
+pub(crate) mod later_stay;
 pub(crate) mod log_ranges;
 pub(crate) mod notifier;
 pub(crate) mod offset_reset;

@@ -1,0 +1,15 @@
+//! What a seek needs in order to look beyond the former stay that the consumer reads.
+
+use std::sync::Arc;
+
+use zms_core::routing::history::Stay;
+
+use crate::engine::{ConsumerSpec, Engine};
+
+/// A stay that follows the one that the consumer reads.
+pub(crate) struct LaterStay {
+    pub(crate) stay: Stay,
+    pub(crate) engine: Arc<dyn Engine>,
+    /// The settings of a client that joins no group, or the reason why the cluster's entry is not usable.
+    pub(crate) spec: Result<ConsumerSpec, String>,
+}
