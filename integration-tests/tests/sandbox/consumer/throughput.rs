@@ -10,8 +10,9 @@ use super::support::{Kafka, LONG_SESSION, now};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_large_backlog_is_handled_whole() {
     const COUNT: u64 = 50_000;
-    let kafka = Kafka::start("a", 8);
     for blocking in [false, true] {
+        // On the same mock cluster, the second member would wait for the first one's whole session timeout.
+        let kafka = Kafka::start("a", 8);
         kafka
             .send((0..COUNT).map(|n| Message::new(vec![b'x'; 100]).partition(i32::try_from(n % 8).unwrap())));
         let before = Instant::now();
