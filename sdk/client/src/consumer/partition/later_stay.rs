@@ -1,4 +1,4 @@
-//! What a seek needs in order to look beyond the former stay that the consumer reads.
+//! The settings with which a seek reads offsets on the later clusters of a topic.
 
 use std::sync::Arc;
 
