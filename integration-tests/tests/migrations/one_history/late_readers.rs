@@ -3,6 +3,7 @@
 use zms_integration_tests::{
     cli::{QUICK, assert_contains},
     recorder::Recorder,
+    services::Shared,
     wait::{await_that, block_on},
 };
 use zms_sdk::{
@@ -267,4 +268,27 @@ fn a_standalone_reader_follows_a_failover_at_once_and_finishes_the_source_later(
     failover.wait().expect(0);
     await_that("the source's messages are handled", || reader.calls.finished().len() >= 15);
     reader.stop().assert_once(0..15);
+}
+
+#[test]
+fn a_group_that_restarts_in_a_failover_waits_for_the_older_copy_that_it_has_not_finished() {
+    let (topic, _) = migrated("");
+    let (fixture, standby) = (&topic.fixture, Shared::oldest());
+    fixture.done(&format!("cluster add c --bootstrap {}", standby.direct_bootstrap()));
+    fixture.create(standby, "--cluster c --replication 1");
+    let calls = Recorder::new();
+    let reader = topic.read_into(&calls, |zms, name| zms.subscribe(name).rate_limit(1, 1));
+    await_that("the group has begun", || !calls.finished().is_empty());
+    reader.stop();
+
+    topic.way_to_a().cut();
+    let _failover = fixture.background(&format!("topic migrate $T --to c --mode forced {QUICK}"));
+    await_that("the group is on the standby", || {
+        fixture.run("group show $T -o json").json()["cluster"] == "c"
+    });
+    let reader = topic.read_into(&calls, Zms::subscribe);
+    await_that("the health names the older cluster", || reader.waits_for("a"));
+    topic.way_to_a().restore().unwrap();
+    await_that("the older copy is read", || (0..20).all(|number| calls.numbers().contains(&number)));
+    reader.stop();
 }

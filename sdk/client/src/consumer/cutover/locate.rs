@@ -6,7 +6,6 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use tracing::warn;
 use zms_core::{
     metadata::{ClusterSpec, name::ClusterName},
     routing::{
@@ -14,7 +13,6 @@ use zms_core::{
         history::{Cursor, LogFacts, MustRead, OffsetStore, Reader, TopicHistory},
         route::GroupRoute,
     },
-    text::escaped,
 };
 
 use super::{
@@ -144,8 +142,6 @@ impl CutoverDriver {
             },
         };
         let (context, now) = (&self.client.context, Instant::now());
-        let is_failover =
-            route.moving.as_ref().is_some_and(|migration| migration.record.value.failed_over_to().is_some());
         match result {
             Ok(facts) => {
                 *pending = None;
@@ -168,13 +164,6 @@ impl CutoverDriver {
                 let since = pending.as_ref().map_or(now, |pending| pending.since);
                 context.health_monitor.watch(cluster, Some((&error, since)), now);
                 context.view().failure = Some(error.to_string());
-            }
-            // One outage may have hit several clusters, and a failover goes ahead at once.
-            Err(LookupFailure::Broker(error)) if is_failover => {
-                warn!(group = %context.group, %cluster, error = %escaped(&error),
-                    "cannot read the offsets on this former cluster; during a failover the consumer assumes that it has none");
-                *pending = None;
-                return Some(LogFacts::default());
             }
             Err(LookupFailure::Refused(reason)) => self.client.wait_for(cluster, &reason),
             Err(LookupFailure::Broker(error)) => self.client.wait_for(cluster, &error.reason),
