@@ -14,7 +14,7 @@
 #[doc(inline)]
 pub use zms_sdk_client::consumer::{
     AssignmentChange, AssignmentKind, AssignmentStrategy, Batch, ConsumeFrom, DeadLetter, DeadLetterCallback,
-    DeadLetterError, DeadLetterSink, DeliveryStream, Exhausted, IntoOutcome, IntoOutcomes, JsonHandler,
-    Ordering, Outcomes, PendingDelivery, PermanentError, ResizeError, SeekError, SeekTo, UnknownAnswer,
-    ZmsAnswer,
+    DeadLetterError, DeadLetterSink, DeliveryStream, Exhausted, HandlerFuture, IntoOutcome, IntoOutcomes,
+    JsonHandler, Ordering, Outcomes, PendingDelivery, PermanentError, ResizeError, SeekError, SeekTo,
+    Starting, UnknownAnswer, ZmsAnswer,
 };

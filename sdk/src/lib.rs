@@ -87,6 +87,8 @@ pub mod registry;
 #[cfg(feature = "testing")]
 pub mod testing;
 
+#[doc(no_inline)]
+pub use bytes::Bytes;
 #[doc(inline)]
 pub use zms_sdk_client::status;
 #[doc(inline)]

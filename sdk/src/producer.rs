@@ -3,5 +3,5 @@
 #[doc(inline)]
 pub use zms_sdk_client::producer::{
     FailureKind, FullCause, ProducerConfig, ProducerConfigError, ProducerOptions, Profile, Returned,
-    SendOutcome,
+    SendOutcome, SendResult,
 };

@@ -57,7 +57,7 @@ pub use self::{
             PauseReason, SecondaryView, State,
         },
     },
-    subscriber::Subscriber,
+    subscriber::{Starting, Subscriber},
     subscription::Subscription,
 };
 pub use self::{
@@ -67,7 +67,7 @@ pub use self::{
         batch::{Batch, IntoOutcomes, Outcomes},
         dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
         json::JsonHandler,
-        outcome::IntoOutcome,
+        outcome::{HandlerFuture, IntoOutcome},
         permanent::PermanentError,
         retry_policy::Exhausted,
         zms_answer::{UnknownAnswer, ZmsAnswer},

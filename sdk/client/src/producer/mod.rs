@@ -44,6 +44,7 @@ pub(crate) use self::{
 pub use self::{
     handle::Producer,
     options::{Limits, check_overrides, limits},
+    pipeline::SendResult,
     sending::Sending,
     status::{ClientStats, ClusterUse, HeldTopic, PoolStats, ProducerStats, SendError, SendWaits, WaitTimes},
 };

@@ -1,4 +1,4 @@
-//! Deliveries and batches for the unit tests of a handler.
+//! The arguments of a handler and of its callbacks, for their unit tests.
 
 use std::sync::Arc;
 
@@ -8,7 +8,9 @@ use zms_core::{
 };
 
 use crate::{
-    consumer::{Batch, Cancellation, Delivery, Origin, RecordBatch, TopicCopy},
+    consumer::{
+        AssignmentChange, AssignmentKind, Batch, Cancellation, Delivery, Origin, RecordBatch, TopicCopy,
+    },
     engine::RecordsBuilder,
     message::Message,
 };
@@ -119,6 +121,29 @@ pub fn batch(deliveries: impl IntoIterator<Item = Delivery>) -> Batch {
     Batch(deliveries)
 }
 
+/// Returns the argument of a callback for assignments or for start offsets. Its cluster is called `test`, and
+/// its log ids are those that a [`DeliveryBuilder`] gives the same topic.
+///
+/// ```
+/// use zms_sdk::{consumer::AssignmentKind, testing};
+///
+/// let change = testing::assignment(AssignmentKind::Revoked, "orders", [0, 1]);
+/// assert_eq!((change.partitions, change.log_ids.len()), (vec![0, 1], 2));
+/// ```
+///
+/// # Panics
+/// If the topic's name is invalid.
+#[track_caller]
+pub fn assignment(
+    kind: AssignmentKind,
+    topic: &str,
+    partitions: impl IntoIterator<Item = i32>,
+) -> AssignmentChange {
+    let delivery = DeliveryBuilder::new(Message::default()).topic(topic).build();
+    let copy = TopicCopy::named(delivery.cluster(), delivery.topic(), 0);
+    AssignmentChange::new(kind, delivery.origin(), &copy, partitions.into_iter().collect())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -129,6 +154,7 @@ mod tests {
         let first = builder.clone().build();
         assert_eq!((first.key(), first.payload(), first.id()), (Some(&b"k"[..]), None, Some("m1")));
         assert_eq!((first.topic().as_str(), first.partition(), first.is_cancelled()), ("orders", 2, false));
+        assert!(first.topic() == "orders" && first.group() != "orders");
         let second = builder.cluster("b").group("billing").cancelled().build();
         assert_eq!((second.group().as_str(), second.is_cancelled()), ("billing", true));
         assert_ne!(first.log_id(), second.log_id());

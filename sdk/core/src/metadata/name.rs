@@ -109,6 +109,12 @@ macro_rules! name {
             }
         }
 
+        impl PartialEq<str> for $type {
+            fn eq(&self, other: &str) -> bool {
+                self.as_str() == other
+            }
+        }
+
         impl std::ops::Deref for $type {
             type Target = str;
             fn deref(&self) -> &str {

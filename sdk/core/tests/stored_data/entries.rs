@@ -116,7 +116,8 @@ fn a_rocketmq_cluster_is_read_and_written_as_released() {
 
 #[test]
 fn groups_with_several_topics_are_read_and_written_as_released() {
-    let topics = ["compat-orders", "compat-payments"].map(|topic| topic.parse().unwrap());
+    let topics = ["compat-orders", "compat-payments"]
+        .map(|topic| topic.parse::<zms_core::metadata::name::TopicName>().unwrap());
     let mut placements = Vec::new();
     for (path, data) in
         crate::znodes("0.1.1").iter().filter(|(path, _)| path.ends_with("group/compat-ledger"))

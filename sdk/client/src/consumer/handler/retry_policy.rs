@@ -16,12 +16,9 @@ use super::outcome::Outcome;
 ///
 /// ```
 /// use std::time::Duration;
-/// use zms_sdk::{RetryPolicy, consumer::Exhausted};
-/// // Only a permanent error makes a dead letter. Any other, such as a database outage, is retried until it ends.
-/// let policy = RetryPolicy::new()
-///     .attempts(u32::MAX)
-///     .backoff(Duration::from_millis(50), Duration::from_secs(2))
-///     .then(Exhausted::DeadLetter);
+/// use zms_sdk::RetryPolicy;
+///
+/// let policy = RetryPolicy::until_permanent().backoff(Duration::from_millis(50), Duration::from_secs(2));
 /// # let _ = policy;
 /// ```
 #[derive(Debug, Clone, Eq)]
@@ -96,6 +93,15 @@ impl RetryPolicy {
             dead_letter_topic: None,
             has_retry_topic: false,
         }
+    }
+
+    /// Creates the policy that suits most services. Only a [permanent error](crate::consumer::PermanentError)
+    /// makes a dead letter. Any other, such as a database outage, is retried until it ends, 100 ms to 5 s apart.
+    pub const fn until_permanent() -> Self {
+        let mut policy = Self::new();
+        (policy.attempts, policy.max_backoff) = (u32::MAX, Duration::from_secs(5));
+        policy.exhausted = Some(Exhausted::DeadLetter);
+        policy
     }
 
     /// Sets the total number of attempts, including the first. 0 counts as 1. Default: 5.
@@ -246,6 +252,13 @@ mod tests {
         assert_eq!(POLICY.decide(2, &Outcome::Retry, 0), retry(10, true));
         assert_eq!(POLICY.decide(1000, &Outcome::Retry, 0), retry(20, true));
         assert_eq!(POLICY.decide(1001, &Outcome::Done, 0), RetryDecision::Done);
+    }
+
+    #[test]
+    fn until_permanent_makes_a_dead_letter_only_of_a_permanent_error() {
+        let policy = RetryPolicy::until_permanent();
+        assert_eq!(policy.decide(1_000_000, &Outcome::Retry, 0), retry(2500, false));
+        assert_eq!(policy.decide(1, &Outcome::Permanent("no".to_owned()), 0), RetryDecision::DeadLetter);
     }
 
     #[test]

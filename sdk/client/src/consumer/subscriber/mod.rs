@@ -42,11 +42,11 @@ use super::{
 };
 use crate::{engine::Engine, util::timeout::bounded};
 
-/// The future of a `handle` method. That of an `async fn` would have the handler in its type, and the
-/// compiler would then report a wrong handler three times.
-///
-/// An error about a handler's arguments quotes the line of its bound, so a comment there gives the advice.
-type Starting = Pin<Box<dyn Future<Output = Result<Subscription, SubscribeError>> + Send>>;
+/// The future that starts a subscription.
+// That of an `async fn` would have the handler in its type, and the compiler would then report a wrong handler
+// three times. An error about a handler's arguments quotes the line of its bound, so a comment there gives the
+// advice.
+pub type Starting = Pin<Box<dyn Future<Output = Result<Subscription, SubscribeError>> + Send>>;
 
 /// Builder for a subscription. Set any options, then start it with one of the `handle` methods.
 #[derive(Debug)]

@@ -22,12 +22,13 @@ mod staging;
 mod topic;
 mod undelivered;
 
+pub use self::reply::SendResult;
 pub(super) use self::{
     acked::RangeCollector,
     heap_trim::trim_heap_during_resend,
     hold::HoldReason,
     record::{FailedAttempt, PendingRecord, RouteWait, SendContext},
-    reply::{Caller, Reply, Respond, SendResult},
+    reply::{Caller, Reply, Respond},
     report_scope::in_delivery_report,
     retry::{DenialRetry, RejectionListener},
     route::{ActiveRoute, ClientBinding},

@@ -15,7 +15,8 @@ use crate::{
     util::panic::panic_message,
 };
 
-pub(crate) type SendResult = Result<Receipt, SendError>;
+/// The result of sending one message.
+pub type SendResult = Result<Receipt, SendError>;
 
 /// The receiver of a send's result.
 pub(crate) trait Respond: Send + 'static {
