@@ -28,7 +28,7 @@ impl Delivery {
 
     /// Returns the value of the last header with this name.
     fn header(&self, name: &str) -> Option<&[u8]> {
-        self.0.header(name)
+        self.0.headers().last(name)?.value
     }
 
     /// Decodes the value as JSON. Raises `PermanentError` if it is invalid, because no retry can fix that.

@@ -24,9 +24,28 @@ pub(crate) fn message(
     let message = if value.is_instance_of::<PyBytes>() || value.is_instance_of::<PyString>() {
         Message::new(bytes(value, "a message's value")?)
     } else {
-        from_object(value)?
+        let message = from_object(value)?;
+        let id = if key.is_none() && headers.is_none() { id_of_delivery(value)? } else { None };
+        id.into_iter().fold(message, Message::id)
     };
     with_key_and_headers(message, key, headers)
+}
+
+/// A delivery that is forwarded as it is keeps its id. A `zms.Message` can be changed, so it takes none over.
+fn id_of_delivery(value: &Object<'_>) -> PyResult<Option<String>> {
+    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    let py = value.py();
+    if value.is_instance(message_class(py)?)?
+        || !value.is_instance(CLASS.import(py, "zms._records", "Delivery")?)?
+    {
+        return Ok(None);
+    }
+    value.getattr(intern!(py, "id"))?.extract()
+}
+
+fn message_class(py: Python<'_>) -> PyResult<&Bound<'_, PyType>> {
+    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
+    CLASS.import(py, "zms._records", "Message")
 }
 
 /// Raises the error that a send of this `zms.Message` would raise for its optional fields.
@@ -36,9 +55,8 @@ pub(crate) fn check_options(object: &Object<'_>) -> PyResult<()> {
 }
 
 fn from_object(value: &Object<'_>) -> PyResult<Message> {
-    static CLASS: PyOnceLock<Py<PyType>> = PyOnceLock::new();
     let py = value.py();
-    let class = CLASS.import(py, "zms._records", "Message")?;
+    let class = message_class(py)?;
     let object = if value.is_instance(class)? { value.clone() } else { class.call1((value,))? };
     let message = match attribute(&object, intern!(py, "value"))? {
         Some(payload) => Message::new(bytes(&payload, "a message's value")?),

@@ -10,7 +10,7 @@ from typing import Literal, TypedDict
 
 from zms import _native
 from zms._errors import ConfigError, SendError
-from zms._records import AssignmentChange, Message, Receipt, Value
+from zms._records import AssignmentChange, Message, Receipt, Value, to_message
 
 Duration = float | timedelta | str
 Position = int | datetime | Literal["earliest", "latest"]
@@ -95,7 +95,7 @@ def checked_batch(messages: Iterable[Value]) -> list[Value]:
     """Converts all messages, so that one of the wrong type fails the call before any is sent."""
     if isinstance(messages, str | bytes | bytearray | memoryview | Mapping):
         raise TypeError(f"a batch must be a list of messages, not {type(messages).__name__}")
-    return [message if isinstance(message, (bytes, Message)) else Message(message) for message in messages]
+    return [it if isinstance(it, (bytes, Message)) else to_message(it) for it in messages]
 
 
 def checked_partitions(partitions: Iterable[int] | None) -> list[int] | None:

@@ -111,7 +111,10 @@ class Message:
         timestamp_ms: int | None = None,
         deliver_at: datetime | None = None,
     ) -> None:
-        """`value` may also be a message or a delivery, to which the other arguments add."""
+        """`value` may also be a message or a delivery, to which the other arguments add.
+
+        The id of a delivery is not taken over, because a consumer would drop different messages that share it.
+        """
         self.key = self.tag = self.id = self.partition = self.timestamp_ms = self.deliver_at = None
         self.headers = []
         # The test for a delivery is slow, so the usual types come first.
@@ -144,6 +147,14 @@ class Message:
 
 
 Value: TypeAlias = Key | Message | Delivery
+
+
+def to_message(value: Value, key: Key = None, headers: Headers = None) -> Message:
+    """Returns the message that `send` makes of its arguments."""
+    message = Message(value, key=key, headers=headers)
+    if key is None and headers is None and isinstance(value, Delivery):
+        message.id = value.id
+    return message
 
 
 @dataclass(frozen=True, slots=True)

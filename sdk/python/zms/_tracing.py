@@ -7,7 +7,7 @@ from typing import Any
 from zms._errors import SendError
 from zms._functions import call, call_async
 from zms._options import Callback
-from zms._records import Headers, Key, Message, Receipt, Value
+from zms._records import Headers, Key, Message, Receipt, Value, to_message
 
 _is_enabled = False
 
@@ -28,7 +28,7 @@ def start_send(
     """Returns the message with its trace headers, and a callback that ends the span first."""
     from zms import _spans
 
-    message = Message(value, key=key, headers=headers)
+    message = to_message(value, key, headers)
     end = _spans.start_send(topic, message)
 
     def end_and_call(receipt: Receipt | None, error: SendError | None) -> object:

@@ -212,7 +212,7 @@ impl Printer {
             timestamp_ms: delivery.timestamp_ms(),
             key: delivery.key(),
             payload: delivery.payload(),
-            headers: delivery.headers(),
+            headers: delivery.stored_headers(),
         };
         let (cluster, topic) = (delivery.cluster(), delivery.topic());
         let line = print::line(

@@ -115,6 +115,7 @@ impl From<MessageRef<'_>> for Message {
             timestamp_ms: message.timestamp_ms,
             partition: message.partition,
             delay: message.delay,
+            ..Self::default()
         }
     }
 }

@@ -4,7 +4,7 @@ use std::{fmt, ops::Range, slice};
 
 use bytes::Bytes;
 
-use crate::message::Header;
+use crate::message::{Header, ID_HEADER};
 
 /// A header of a consumed message.
 ///
@@ -37,17 +37,18 @@ impl From<HeaderRef<'_>> for Header {
 pub struct Headers<'a> {
     table: Option<&'a HeaderTable>,
     entries: &'a [Entry],
+    hides_id: bool,
 }
 
 impl<'a> Headers<'a> {
     /// Returns the number of headers.
     pub fn len(&self) -> usize {
-        self.entries.len()
+        self.iter().len()
     }
 
     /// Returns `true` if there are no headers.
     pub fn is_empty(&self) -> bool {
-        self.entries.is_empty()
+        self.iter().next().is_none()
     }
 
     /// Returns the last header with the given name.
@@ -57,7 +58,12 @@ impl<'a> Headers<'a> {
 
     /// Returns an iterator over the headers.
     pub fn iter(&self) -> HeadersIter<'a> {
-        HeadersIter { table: self.table, entries: self.entries.iter() }
+        HeadersIter { table: self.table, entries: self.entries.iter(), hides_id: self.hides_id }
+    }
+
+    /// Leaves out the header that holds the message's id.
+    pub(crate) fn without_id(self) -> Self {
+        Self { hides_id: true, ..self }
     }
 
     /// Returns the total size of names and values in bytes.
@@ -96,23 +102,39 @@ impl<'a> IntoIterator for &Headers<'a> {
 pub struct HeadersIter<'a> {
     table: Option<&'a HeaderTable>,
     entries: slice::Iter<'a, Entry>,
+    hides_id: bool,
+}
+
+impl<'a> HeadersIter<'a> {
+    /// Returns the function that reads an entry, unless that is hidden.
+    fn reader(&self) -> impl Fn(&'a Entry) -> Option<HeaderRef<'a>> + use<'a> {
+        let (table, hides_id) = (self.table, self.hides_id);
+        move |entry| Some(table?.header(entry)).filter(|header| !hides_id || header.name != ID_HEADER)
+    }
 }
 
 impl<'a> Iterator for HeadersIter<'a> {
     type Item = HeaderRef<'a>;
 
     fn next(&mut self) -> Option<HeaderRef<'a>> {
-        Some(self.table?.header(self.entries.next()?))
+        let read = self.reader();
+        self.entries.find_map(read)
     }
 
     fn size_hint(&self) -> (usize, Option<usize>) {
-        self.entries.size_hint()
+        let count = if self.hides_id {
+            self.entries.clone().filter_map(self.reader()).count()
+        } else {
+            self.entries.len()
+        };
+        (count, Some(count))
     }
 }
 
 impl DoubleEndedIterator for HeadersIter<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
-        Some(self.table?.header(self.entries.next_back()?))
+        let read = self.reader();
+        self.entries.by_ref().rev().find_map(read)
     }
 }
 
@@ -155,7 +177,7 @@ impl HeaderTable {
 
     /// Returns the headers of one message, given their index range.
     pub(crate) fn part(&self, range: Range<usize>) -> Headers<'_> {
-        Headers { table: Some(self), entries: &self.entries[range] }
+        Headers { table: Some(self), entries: &self.entries[range], hides_id: false }
     }
 
     fn header(&self, entry: &Entry) -> HeaderRef<'_> {

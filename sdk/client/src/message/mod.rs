@@ -34,6 +34,17 @@ pub struct Message {
     pub(crate) timestamp_ms: Option<i64>,
     pub(crate) partition: Option<i32>,
     pub(crate) delay: Delay,
+    pub(crate) forwarded: Forwarded,
+}
+
+/// Whether a message is an unchanged copy of a delivery. The brokers do not see that, so comparisons ignore it.
+#[derive(Debug, Clone, Copy, Default, Eq)]
+pub(crate) struct Forwarded(pub(crate) bool);
+
+impl PartialEq for Forwarded {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
 }
 
 /// A message header. Names may repeat, and order is preserved.
@@ -88,7 +99,7 @@ impl Message {
     #[must_use]
     pub fn with_payload(mut self, payload: impl Into<Bytes>) -> Self {
         self.payload = Some(payload.into());
-        self
+        self.changed()
     }
 
     /// Sets the key. Messages with the same key go to the same partition, in order.
@@ -100,7 +111,7 @@ impl Message {
         K: Into<Bytes>, // Use `key_copied` for a borrowed key.
     {
         self.key = Some(key.into());
-        self
+        self.changed()
     }
 
     /// Like [`key`](Self::key), with a copy of a borrowed value such as a `&str`, a `&String` or a `&[u8]`.
@@ -123,7 +134,7 @@ impl Message {
     }
 
     /// Sets or replaces the id by which a consumer can recognise a duplicate; see
-    /// [`Delivery::id`](crate::Delivery::id). The SDK neither generates ids nor compares them.
+    /// [`Delivery::id`](crate::Delivery::id). The SDK does not compare ids.
     ///
     /// Derive the id from the event, such as `order-42-paid`, so that it is the same when you send again. It
     /// is stored in the header `__zms.id`.
@@ -136,6 +147,7 @@ impl Message {
     /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
+        self = self.changed();
         self.headers.push(Header { name: name.into(), value: Some(value.into()) });
         self
     }
@@ -143,6 +155,7 @@ impl Message {
     /// Adds a header with a null value.
     #[must_use]
     pub fn null_header(mut self, name: impl Into<String>) -> Self {
+        self = self.changed();
         self.headers.push(Header { name: name.into(), value: None });
         self
     }
@@ -159,7 +172,7 @@ impl Message {
     #[must_use]
     pub fn partition(mut self, partition: i32) -> Self {
         self.partition = Some(partition);
-        self
+        self.changed()
     }
 
     /// Has the brokers deliver the message later. Levels 1 to 18 are by default 1 s, 5 s, 10 s, 30 s, 1 to 10 minutes, 20 and
@@ -170,7 +183,7 @@ impl Message {
     #[must_use]
     pub fn delay_level(mut self, level: u8) -> Self {
         self.delay = Delay::of_level(level);
-        self
+        self.changed()
     }
 
     /// Has the brokers deliver the message at `time`, or at once if that has passed. This replaces a
@@ -184,6 +197,15 @@ impl Message {
     #[must_use]
     pub fn deliver_at(mut self, time: SystemTime) -> Self {
         self.delay = Delay::until(time);
+        self.changed()
+    }
+
+    /// Removes the id that the message has taken over from a delivery, which it no longer equals.
+    #[inline]
+    pub(crate) fn changed(mut self) -> Self {
+        if std::mem::take(&mut self.forwarded.0) {
+            self.headers.retain(|header| header.name != ID_HEADER);
+        }
         self
     }
 

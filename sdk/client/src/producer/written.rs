@@ -52,7 +52,7 @@ impl Producer {
         message: Message,
         mut write: impl FnMut(&mut dyn io::Write) -> io::Result<()> + Send,
     ) -> SendResult {
-        let mut message = Message { payload: None, ..message };
+        let mut message = Message { payload: None, ..message.changed() };
         let mut length = match self.try_send_written(&mut message, &mut write) {
             Ok(Ok(sending)) => return sending.await,
             Ok(Err(length)) => length,

@@ -63,7 +63,7 @@ impl DeadLetter {
 /// Returns the application's headers, and how often the message was dead-lettered before.
 fn application_headers(delivery: &Delivery) -> (Vec<Header>, u64) {
     let (mut kept, mut times) = (Vec::new(), 0);
-    for header in delivery.headers() {
+    for header in delivery.stored_headers() {
         match header.name.strip_prefix(PREFIX) {
             Some("times") => times = header.value.map_or(0, parse_count),
             Some(_) => {}

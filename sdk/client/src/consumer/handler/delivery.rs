@@ -211,14 +211,21 @@ impl Delivery {
         self.records().payload_bytes(self.index)
     }
 
-    /// Returns the headers in order.
+    /// Returns the headers in order. They lack the one that holds the [id](Self::id), so that a message which
+    /// takes them over does not look like a duplicate of this one.
     pub fn headers(&self) -> Headers<'_> {
+        self.stored_headers().without_id()
+    }
+
+    /// Returns the headers as the broker has them.
+    #[doc(hidden)]
+    pub fn stored_headers(&self) -> Headers<'_> {
         self.records().get(self.index).headers
     }
 
     /// Returns the value of the last header with this name, or `None` if there is no such header or its value is null.
     pub fn header(&self, name: &str) -> Option<&[u8]> {
-        self.headers().last(name)?.value
+        self.stored_headers().last(name)?.value
     }
 
     /// Returns the [id](crate::Message::id) that the producer has set, if any.

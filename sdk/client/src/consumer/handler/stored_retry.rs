@@ -11,7 +11,7 @@ use zms_core::{
 use super::{delivery::Delivery, log_id::TopicCopy};
 use crate::{
     engine::Record,
-    message::{Header, Message, headers::Headers},
+    message::{Forwarded, Header, Message, headers::Headers},
 };
 
 /// The prefix of the headers that the SDK adds to a retry.
@@ -87,7 +87,7 @@ pub(crate) fn record_for(delivery: &Delivery, next: NextAttempt, now_ms: u64) ->
         ("stored", Some(now_ms.to_string())),
         ("log", Some(delivery.log_id().to_owned())),
     ];
-    let mut message = Message::from(delivery);
+    let mut message = Message { forwarded: Forwarded(false), ..delivery.into() };
     message.headers.extend(values.into_iter().filter_map(|(name, value)| {
         Some(Header { name: format!("{PREFIX}{name}"), value: Some(Bytes::from(value?)) })
     }));
