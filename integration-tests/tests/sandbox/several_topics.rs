@@ -224,8 +224,11 @@ async fn a_changed_list_is_reported_until_the_service_subscribes_again() {
     let (sandbox, zms) = ledger(1, "payments").await;
     let handled = Recorder::new();
     let subscription = handled.join(zms.subscribe("ledger")).await;
-    assert!(matches!(set_topics(&sandbox, &TOPICS, Safety::Checked).await, Err(AdminError::InUse { .. })));
-    set_topics(&sandbox, &TOPICS, Safety::Forced).await.unwrap();
+    assert!(matches!(
+        set_topics(&sandbox, &["orders"], Safety::Checked).await,
+        Err(AdminError::InUse { .. })
+    ));
+    set_topics(&sandbox, &TOPICS, Safety::Checked).await.unwrap();
     eventually("it reports the list", || stale_reason(&subscription).contains("orders, payments; restart"))
         .await;
     assert_eq!(subscription.inspect().topic.as_str(), "payments");
@@ -242,6 +245,36 @@ async fn a_changed_list_is_reported_until_the_service_subscribes_again() {
     set_topics(&sandbox, &["payments", "orders"], Safety::Forced).await.unwrap();
     eventually("it is healthy", || subscription.health() == Health::Healthy).await;
     subscription.shutdown(TIMEOUT).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_group_gains_and_loses_a_topic_while_a_version_without_it_runs() {
+    let (sandbox, zms) = ledger(1, "payments").await;
+    let handled = Recorder::new();
+    let deploy = async |topics: &[&str]| {
+        handled.join(sandbox.connect().await.unwrap().subscribe("ledger").topics(topics.to_vec())).await
+    };
+    let refused = zms.subscribe("ledger").topics(["orders"]).handle_blocking(drop).await.unwrap_err();
+    assert!(refused.to_string().contains("group set ledger --topic orders,payments"), "{refused}");
+
+    let old = deploy(&["payments"]).await;
+    set_topics(&sandbox, &TOPICS, Safety::Checked).await.unwrap();
+    send(&zms, "orders", 0, 2).await;
+    let new = deploy(&TOPICS).await;
+    old.shutdown(TIMEOUT).await.unwrap();
+    eventually("the new topic is handled", || count(&handled, "orders", "a") >= 2).await;
+
+    let rolled_back = deploy(&["payments"]).await;
+    assert!(matches!(
+        set_topics(&sandbox, &["payments"], Safety::Checked).await,
+        Err(AdminError::InUse { .. })
+    ));
+    new.shutdown(TIMEOUT).await.unwrap();
+    send(&zms, "payments", 0, 3).await;
+    eventually("the old version goes on", || count(&handled, "payments", "a") >= 3).await;
+    eventually("it is healthy", || rolled_back.health() == Health::Healthy).await;
+    set_topics(&sandbox, &["payments"], Safety::Checked).await.unwrap();
+    rolled_back.shutdown(TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

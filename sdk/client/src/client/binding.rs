@@ -116,7 +116,9 @@ impl Zms {
         check_agreement(&group, named, &all)?;
         // Unlike a plain lease, a share never follows its group to another topic.
         let mut leases = if all.len() > 1 || !named.is_empty() {
-            let shares = all.iter().map(|topic| TopicShare { topic: topic.clone(), all: all.clone() });
+            let own = all.iter().filter(|topic| named.is_empty() || named.contains(*topic));
+            let shares = own
+                .map(|topic| TopicShare { topic: topic.clone(), all: named.is_empty().then(|| all.clone()) });
             let leases =
                 shares.map(|share| self.inner.router.member_for(&group, share, registration.clone()));
             // The first lease has only served to find the topics.
@@ -231,22 +233,28 @@ impl Zms {
     }
 }
 
-/// Checks that the topics which a subscription names, if any, are those of its group's entry.
+/// Checks that the topics which a subscription names, if any, are in its group's entry. It may leave some out,
+/// because two versions of a service run side by side while the group gains or loses a topic.
 fn check_agreement(
     group: &GroupName,
     named: &BTreeSet<TopicName>,
     entry: &[TopicName],
 ) -> Result<(), SubscribeError> {
     let entry: BTreeSet<_> = entry.iter().cloned().collect();
-    if named.is_empty() || *named == entry {
-        return Ok(());
+    let list =
+        |topics: &BTreeSet<TopicName>| topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(",");
+    if !named.is_subset(&entry) {
+        let reason = format!(
+            "the subscription names the topics {}, but the group's entry has {}; correct the service, or run `{}`",
+            list(named),
+            list(&entry),
+            zmsctl!("group set {} --topic {}", group, list(&(&entry | named)))
+        );
+        return Err(SubscribeError::Option { group: group.clone(), reason });
     }
-    let [named, entry] =
-        [named, &entry].map(|topics| topics.iter().map(TopicName::as_str).collect::<Vec<_>>().join(","));
-    let reason = format!(
-        "the subscription names the topics {named}, but the group's entry has {entry}; correct the service, \
-         or stop the group and run `{}`",
-        zmsctl!("group set {} --topic {}", group, named)
-    );
-    Err(SubscribeError::Option { group: group.clone(), reason })
+    if !named.is_empty() && *named != entry {
+        warn!(%group, topics = list(&(&entry - named)),
+            "the group has topics that this subscription does not name; they wait for a member that does");
+    }
+    Ok(())
 }

@@ -6,8 +6,9 @@ use zms_core::metadata::name::TopicName;
 #[derive(Debug, Clone)]
 pub(crate) struct TopicShare {
     pub(crate) topic: TopicName,
-    /// The group's topics when the subscription started.
-    pub(crate) all: Vec<TopicName>,
+    /// The group's topics when the subscription started. `None` if it names its own, so that a restart would not
+    /// change them.
+    pub(crate) all: Option<Vec<TopicName>>,
 }
 
 /// Describes the difference, if a subscription cannot follow its group to `current`. One without a `share` has a single
@@ -15,7 +16,8 @@ pub(crate) struct TopicShare {
 pub(super) fn unfollowed_change(share: Option<&TopicShare>, current: &[TopicName]) -> Option<String> {
     let is_followed = match share {
         None => current.len() <= 1,
-        Some(TopicShare { all, .. }) => {
+        Some(TopicShare { topic, all: None }) => current.contains(topic),
+        Some(TopicShare { all: Some(all), .. }) => {
             all.len() == current.len() && all.iter().all(|topic| current.contains(topic))
         }
     };

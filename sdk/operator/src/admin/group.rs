@@ -74,8 +74,8 @@ impl Admin {
     /// # Errors
     /// [`AdminError::Missing`] if the group, its topic or its cluster does not exist; [`AdminError::Moving`] if it
     /// would change the topic, cluster, gray release, retry topic or dead-letter topic during a migration;
-    /// [`AdminError::Invalid`]. Unless forced, [`AdminError::InUse`] if it would change the topics while
-    /// members are connected, or keep the group from reading another's retries, and [`AdminError::Misplaced`]
+    /// [`AdminError::Invalid`]. Unless forced, [`AdminError::InUse`] if it would remove a topic that
+    /// a connected member reads, or keep the group from reading another's retries, and [`AdminError::Misplaced`]
     /// if the cluster is not the topic's.
     pub async fn set_group(
         &self,
@@ -165,14 +165,13 @@ impl Admin {
             // A running migration has already chosen the topics that it takes along.
             return if keeps_links { Ok(Vec::new()) } else { self.store.no_migration_guards(&topics).await };
         }
-        let rebound = left.len() != topics.len() || left.iter().any(|topic| !topics.contains(topic));
-        // Members can follow their topic to another cluster, but their handlers do not expect another topic.
-        if safety == Safety::Checked && rebound {
-            self.refuse_if_group_used(name).await?;
+        left.retain(|topic| !topics.contains(topic));
+        if safety == Safety::Checked && !left.is_empty() {
+            self.refuse_if_topics_read(name, &left).await?;
         }
         let mut guards = self.placement_guards(name, after, safety).await?;
         guards.extend(self.store.no_migration_guards(&after.topic_names()).await?);
-        left.retain(|topic| !topics.contains(topic) && !PLACEHOLDER_NAMES.contains(&topic.as_str()));
+        left.retain(|topic| !PLACEHOLDER_NAMES.contains(&topic.as_str()));
         guards.extend(self.store.no_migration_guards(&left).await?);
         Ok(guards)
     }
@@ -200,6 +199,16 @@ impl Admin {
         let (_, mut guards) = self.store.clusters(group).await?;
         guards.extend(checks);
         Ok(guards)
+    }
+
+    /// Fails if a member may be reading one of `topics`. One that names no topic reads the group's only one.
+    async fn refuse_if_topics_read(&self, name: &GroupName, topics: &[TopicName]) -> Result<(), AdminError> {
+        let may_read = |member: &LiveClient| {
+            let own = member.data.as_ref().and_then(|data| data.get("topic")?.as_str());
+            own.is_none_or(|own| topics.iter().any(|topic| topic == own))
+        };
+        let readers = self.members(name).await?.into_iter().filter(may_read);
+        ensure_unused::<GroupMeta>(name.as_str(), readers.map(|member| format!("member {}", member.node)))
     }
 
     async fn refuse_if_group_used(&self, name: &GroupName) -> Result<(), AdminError> {

@@ -126,7 +126,7 @@ pub(crate) struct SetArgs {
     /// The group name.
     name: GroupName,
     /// Replace the group's topics, and bind it to their cluster unless --cluster is given. Repeat it, or separate names
-    /// with commas, for several topics. Refused while consumers are connected.
+    /// with commas, for several topics. Removing a topic is refused while a connected consumer reads it.
     #[arg(long, value_delimiter = ',')]
     topic: Vec<TopicName>,
     /// Switch the group to this cluster after a manual switch of its topic. Refused unless the topic is on it.
@@ -275,10 +275,7 @@ impl SetArgs {
         let group = &edited.after;
         if edited.needs_restart() {
             if !members.as_ref().is_ok_and(Vec::is_empty) {
-                note(&format!(
-                    "restart the consumers of {}: running ones do not follow a change of several topics",
-                    self.name
-                ));
+                note(&format!("running consumers of {} keep their topics until they restart", self.name));
             }
         } else if self.accept_loss {
             note(&format!("consumers of {} leave their backlog on other clusters unread", self.name));

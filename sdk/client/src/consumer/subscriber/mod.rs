@@ -91,7 +91,8 @@ impl Subscriber {
     /// Names the group's topics. Default: those in the group's registry entry.
     ///
     /// A handle with only a [Kafka address](crate::ZmsBuilder::kafka) needs them. With a registry, the subscription
-    /// starts only if the group's entry has exactly these topics, so the same code runs in both ways.
+    /// starts only if the group's entry has all of these topics. It leaves the entry's other topics to other
+    /// members, so that a group can gain or lose a topic in a rolling deploy.
     #[must_use]
     pub fn topics(mut self, topics: impl IntoIterator<Item = impl Into<String>>) -> Self {
         self.options.topics = topics.into_iter().map(Into::into).collect();
