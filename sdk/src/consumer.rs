@@ -13,8 +13,8 @@
 
 #[doc(inline)]
 pub use zms_sdk_client::consumer::{
-    AssignmentChange, AssignmentKind, AssignmentStrategy, Batch, ConsumeFrom, DeadLetter, DeadLetterCallback,
-    DeadLetterError, DeadLetterSink, DeliveryStream, Exhausted, HandlerFuture, IntoOutcome, IntoOutcomes,
-    JsonHandler, Ordering, Outcomes, PendingDelivery, PermanentError, ResizeError, SeekError, SeekTo,
-    Starting, UnknownAnswer, ZmsAnswer,
+    AssignmentChange, AssignmentKind, AssignmentStrategy, Batch, BatchHandler, ConsumeFrom, DeadLetter,
+    DeadLetterCallback, DeadLetterError, DeadLetterSink, Decode, DeliveryStream, Exhausted, Handler,
+    HandlerFuture, Handlers, IntoOutcome, IntoOutcomes, JsonHandler, Ordering, Outcomes, PendingDelivery,
+    PermanentError, ResizeError, SeekError, SeekTo, Starting, UnknownAnswer, ZmsAnswer,
 };

@@ -4,17 +4,19 @@
 //!
 //! ```no_run
 //! use std::time::Duration;
-//! use zms_sdk::{Delivery, Message, Zms};
+//! use zms_sdk::{Delivery, Json, Message, Zms};
 //!
-//! async fn bill(order: Delivery) -> std::io::Result<()> {
-//!     println!("billing {:?}", order.key());
+//! struct Ledger;
+//!
+//! async fn bill(ledger: &Ledger, cents: Json<u64>, order: Delivery) -> std::io::Result<()> {
+//!     println!("billing {} to {:?}", *cents, order.key());
 //!     Ok(())
 //! }
 //!
 //! # async fn service() -> Result<(), Box<dyn std::error::Error>> {
 //! let zms = Zms::builder().connect().await?; // reads ZMS_KAFKA or ZMS_ZK
-//! let billing = zms.subscribe("billing").topics(["orders"]).handle(bill).await?;
-//! zms.send("orders", Message::new("paid").key("order-42")).await?;
+//! let billing = zms.subscribe("billing").state(Ledger).on("orders", bill).start().await?;
+//! zms.send("orders", Message::json(&250)?.key("customer-7")).await?;
 //! // The service runs here, and keeps `billing`.
 //! zms.close(Duration::from_secs(10)).await?;
 //! # Ok(())
@@ -25,9 +27,8 @@
 //! subscriptions, which run until then. The SDK creates no topics. With a registry, an operator must also register each
 //! topic and group.
 //!
-//! A handler's future must own what it uses. Give it state with a plain closure that clones it, such as
-//! `move |order| bill(database.clone(), order)`. [`Subscriber`] has the options, and handlers for JSON, batches and
-//! blocking code.
+//! [`Subscriber`] has the options, and handlers for batches and blocking code. [`consumer::Handlers`] has those
+//! that borrow the service's state.
 //!
 //! # Guarantees
 //!
@@ -94,7 +95,7 @@ pub use zms_sdk_client::status;
 #[doc(inline)]
 pub use zms_sdk_client::{
     CloseError, ClusterName, ConnectError, Delivery, GroupName, Header, HeaderRef, Headers, HeadersIter,
-    Message, MessageRef, NameError, NotReady, Outcome, Producer, Receipt, ResolveError, RetryPolicy,
+    Json, Message, MessageRef, NameError, NotReady, Outcome, Producer, Receipt, ResolveError, RetryPolicy,
     SendError, Sending, ShutdownError, SubscribeError, Subscriber, Subscription, TopicName, Zms, ZmsBuilder,
 };
 #[cfg(feature = "signal")]

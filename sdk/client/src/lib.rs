@@ -33,7 +33,8 @@ pub use crate::client::{RunError, ShutdownSignal};
 pub use crate::{
     client::{CloseError, ConnectError, Zms, ZmsBuilder},
     consumer::{
-        Delivery, NotReady, Outcome, RetryPolicy, ShutdownError, SubscribeError, Subscriber, Subscription,
+        Delivery, Json, NotReady, Outcome, RetryPolicy, ShutdownError, SubscribeError, Subscriber,
+        Subscription,
     },
     message::{
         Header, Message, MessageRef, Receipt,

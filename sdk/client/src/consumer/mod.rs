@@ -57,7 +57,7 @@ pub use self::{
             PauseReason, SecondaryView, State,
         },
     },
-    subscriber::{Starting, Subscriber},
+    subscriber::{BatchHandler, Handler, Handlers, Starting, Subscriber},
     subscription::Subscription,
 };
 pub use self::{
@@ -66,6 +66,7 @@ pub use self::{
         assignment::{AssignmentChange, AssignmentKind},
         batch::{Batch, IntoOutcomes, Outcomes},
         dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
+        decode::{Decode, Json},
         json::JsonHandler,
         outcome::{HandlerFuture, IntoOutcome},
         permanent::PermanentError,

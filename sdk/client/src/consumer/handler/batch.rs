@@ -114,6 +114,12 @@ impl<T: IntoOutcome> IntoOutcomes for T {
     }
 }
 
+impl IntoOutcomes for Outcomes {
+    fn into_outcomes(self) -> Outcomes {
+        self
+    }
+}
+
 impl IntoOutcomes for Vec<Outcome> {
     fn into_outcomes(self) -> Outcomes {
         Outcomes::Each(self)

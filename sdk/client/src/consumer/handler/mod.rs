@@ -4,6 +4,7 @@ pub(crate) mod assignment;
 pub(crate) mod batch;
 pub(crate) mod cancellation;
 pub(crate) mod dead_letter;
+pub(crate) mod decode;
 pub(crate) mod delivery;
 pub(crate) mod error_chain;
 mod forward;

@@ -1,6 +1,7 @@
 //! The subscription builder.
 
 mod external;
+mod handlers;
 mod health_report;
 mod retry_reader;
 #[cfg(feature = "tower")]
@@ -17,6 +18,7 @@ use zms_core::{
     routing::route::GroupRoute,
 };
 
+pub use self::handlers::{BatchHandler, Handler, Handlers};
 use self::startup::{runtime_of, start};
 use super::{
     control::failure_topics::FailureTopics,
@@ -35,7 +37,7 @@ use super::{
     status::error::SubscribeError,
     subscription::Subscription,
     worker::{
-        handlers::{PerBatch, PerMessage},
+        handlers::{AsyncHandler, PerBatch, PerMessage},
         lanes::BatchSize,
         runner::{Tasks, Threads},
     },
@@ -394,7 +396,8 @@ impl Subscriber {
         self
     }
 
-    /// Starts the subscription with an async handler.
+    /// Starts the subscription with an async handler. For one that borrows the service's state, see
+    /// [`state`](Self::state).
     ///
     /// Returns once the group is resolved to a cluster; [`Subscription::ready`] waits for an assignment. If the future
     /// is dropped before that, nothing is started.
@@ -409,18 +412,23 @@ impl Subscriber {
     /// # Errors
     /// Fails if the group cannot be resolved or is already subscribed, an option is invalid, or a thread cannot be
     /// started.
-    pub fn handle<H, F, O>(mut self, handler: H) -> Starting
+    pub fn handle<H, F, O>(self, handler: H) -> Starting
     where
-        H: Fn(Delivery) -> F + Send + Sync + 'static, // Use `handle_batch` for a `Batch`.
+        H: Fn(Delivery) -> F + Send + Sync + 'static, // Use `state` to borrow, and `handle_batch` for a `Batch`.
         F: HandlerFuture<Output = O> + Send + 'static,
         O: IntoOutcome + 'static,
     {
+        self.start_tasks(None, PerMessage(handler))
+    }
+
+    /// Starts the subscription with an async handler of single messages, or of batches of up to `max`.
+    fn start_tasks(mut self, max: Option<usize>, handler: impl AsyncHandler) -> Starting {
         Box::pin(async move {
             let binding = self.pending.resolve(&mut self.options).await?;
+            let batch_size = max.map_or(Ok(BatchSize::One), |max| batch_size_of(&binding, max))?;
             let runtime = runtime_of(&binding)?;
-            let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(PerMessage(handler)) };
-            start(binding, self.options, BatchSize::One, Arc::new(runner))
-                .inspect(|it| it.stop_with(&runtime))
+            let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(handler) };
+            start(binding, self.options, batch_size, Arc::new(runner)).inspect(|it| it.stop_with(&runtime))
         })
     }
 
@@ -465,19 +473,13 @@ impl Subscriber {
     ///
     /// # Errors
     /// See [`handle`](Self::handle). Also fails if `max` is 0.
-    pub fn handle_batch<H, F, O>(mut self, max: usize, handler: H) -> Starting
+    pub fn handle_batch<H, F, O>(self, max: usize, handler: H) -> Starting
     where
         H: Fn(Batch) -> F + Send + Sync + 'static, // Use `handle` for a `Delivery`.
         F: HandlerFuture<Output = O> + Send + 'static,
         O: IntoOutcomes + 'static,
     {
-        Box::pin(async move {
-            let binding = self.pending.resolve(&mut self.options).await?;
-            let batch_size = batch_size_of(&binding, max)?;
-            let runtime = runtime_of(&binding)?;
-            let runner = Tasks { runtime: runtime.clone(), handler: Arc::new(PerBatch(handler)) };
-            start(binding, self.options, batch_size, Arc::new(runner)).inspect(|it| it.stop_with(&runtime))
-        })
+        self.start_tasks(Some(max), PerBatch(handler))
     }
 
     /// Like [`handle_batch`](Self::handle_batch), with a blocking handler. Each worker is a thread.

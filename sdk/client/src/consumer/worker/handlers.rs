@@ -124,7 +124,7 @@ where
 }
 
 /// Calls an async handler with the run's current message, and ends the call.
-pub(super) async fn call_async<F>(
+pub(crate) async fn call_async<F>(
     run: &mut WorkerRun,
     delivery: Delivery,
     handler: impl FnOnce(Delivery) -> F,

@@ -125,7 +125,7 @@ impl WorkerRun {
 
     /// Returns the next message to handle. The caller must pass the result to [`end`](Self::end).
     #[inline]
-    pub(super) fn next(&mut self) -> Option<Delivery> {
+    pub(crate) fn next(&mut self) -> Option<Delivery> {
         self.begin_next()?;
         Some(self.slices.front()?.first().delivery())
     }
