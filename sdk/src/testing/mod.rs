@@ -15,7 +15,7 @@ pub use zms_sdk_client::{
     registry::{Fault, MemoryRegistry},
     testing::{
         Api, BrokerError, DeliveryBuilder, FAST_CONSUMER_PROTOCOL_PROPERTIES, FAST_GROUP_PROPERTIES,
-        MockCluster, MockClusterError, assignment, batch,
+        MockCluster, MockClusterError, assignment, batch, outputs,
     },
 };
 

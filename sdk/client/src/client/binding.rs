@@ -222,6 +222,7 @@ impl Zms {
             route: lease.routes.clone(),
             registration: None,
             dead_letters: Some(Arc::new(DeadLetterSender(Arc::clone(&self.inner.resolver)))),
+            outputs: Some(Arc::new(self.inner.outputs.clone())),
             registry: Some(registry),
             peers: None,
             claim: Box::new(Registration { guard, _lease: lease }),

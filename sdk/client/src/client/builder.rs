@@ -13,6 +13,7 @@ use super::{
     error::ConnectError,
     failure_routes::FailureRoutes,
     handle::{Inner, Zms},
+    outputs::OutputSender,
     owner::Owner,
     status::metrics_sampler,
     subscriptions::{Subscriptions, client_sampler},
@@ -394,6 +395,7 @@ impl ZmsBuilder {
         let zms = Zms {
             inner: Arc::new(Owner::new(Inner {
                 failure_routes: FailureRoutes::new(Arc::clone(&registry), Arc::clone(&resolver)),
+                outputs: OutputSender::new(Arc::clone(&resolver)),
                 statistics,
                 producers,
                 router,

@@ -10,6 +10,7 @@ mod failure_routes;
 mod handle;
 mod health;
 mod needed_topics;
+mod outputs;
 mod owner;
 #[cfg(feature = "signal")]
 mod run;

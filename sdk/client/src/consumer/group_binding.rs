@@ -23,7 +23,7 @@ use super::{
         stop::StopDeadline,
     },
     cutover::RegistrationHandle,
-    handler::{dead_letter::DeadLetterSink, retry_policy::RetryPolicy},
+    handler::{dead_letter::DeadLetterSink, outputs::OutputSink, retry_policy::RetryPolicy},
     options::Options,
     status::{
         error::{Fault, ShutdownError, SubscribeError},
@@ -46,6 +46,8 @@ pub(crate) struct GroupBinding {
     pub(crate) registration: Option<RegistrationHandle>,
     /// The default dead-letter sink.
     pub(crate) dead_letters: Option<Arc<dyn DeadLetterSink>>,
+    /// `None` without a handle.
+    pub(crate) outputs: Option<Arc<dyn OutputSink>>,
     /// `None` without a registry.
     pub(crate) registry: Option<RegistryProbe>,
     /// Reads the group's registrations; `None` without a registry or a group.

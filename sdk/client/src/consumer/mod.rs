@@ -33,6 +33,7 @@ pub(crate) use self::handler::{
     cancellation::Cancellation,
     delivery::{Origin, RecordBatch},
     log_id::TopicCopy,
+    outputs::assign_ids,
 };
 pub(crate) use self::options::configured::Configured;
 pub(crate) use self::{
@@ -40,6 +41,7 @@ pub(crate) use self::{
     group_binding::{
         BindRequest, GroupBinding, GroupClaim, GroupMetrics, PendingBinding, SubscriptionControl,
     },
+    handler::outputs::{Output, OutputFailure, OutputSequence, OutputSink},
 };
 pub use zms_core::metadata::ConsumeFrom;
 

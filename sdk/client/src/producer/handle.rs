@@ -131,6 +131,15 @@ impl Producer {
         self.stage(message).or_else(|message| self.try_send_alone(message))
     }
 
+    /// Like [`try_send`](Self::try_send), for a caller that will wait for memory. A full buffer is no failure.
+    #[expect(clippy::result_large_err, reason = "a refused message goes back to its owner")]
+    pub(crate) fn offer(&self, message: Message) -> Result<Sending, Message> {
+        self.stage(message).or_else(|message| match self.try_acquire(footprint(&message)) {
+            Ok(permit) => Ok(self.start_send(message, permit)),
+            Err(_) => Err(message),
+        })
+    }
+
     pub(super) fn try_send_alone(&self, message: Message) -> Result<Sending, SendError> {
         match self.try_acquire(footprint(&message)) {
             Ok(permit) => self.start_send(message, permit).unless_failed(),
@@ -217,6 +226,7 @@ impl Producer {
 
     /// Copies a message into the topic's open block, or returns it if it has to be sent by itself.
     #[inline]
+    #[expect(clippy::result_large_err, reason = "a refused message goes back to its owner")]
     pub(super) fn stage(&self, mut message: Message) -> Result<Sending, Message> {
         let Some(reservation) = self.topic.reserve(&(&message).into(), true) else { return Err(message) };
         let (reply, sending) = self.channel();

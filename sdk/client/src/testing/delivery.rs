@@ -10,6 +10,7 @@ use zms_core::{
 use crate::{
     consumer::{
         AssignmentChange, AssignmentKind, Batch, Cancellation, Delivery, Origin, RecordBatch, TopicCopy,
+        assign_ids,
     },
     engine::RecordsBuilder,
     message::Message,
@@ -119,6 +120,27 @@ pub fn batch(deliveries: impl IntoIterator<Item = Delivery>) -> Batch {
     let deliveries = Vec::from_iter(deliveries);
     assert!(!deliveries.is_empty(), "a batch needs at least one delivery");
     Batch(deliveries)
+}
+
+/// Takes the topics and the messages that a handler has [sent](Delivery::send) for this delivery or a clone of
+/// it, with their ids.
+///
+/// ```
+/// use zms_sdk::{Delivery, Message, testing::{self, DeliveryBuilder}};
+///
+/// fn invoice(order: Delivery) {
+///     order.send("invoices", Message::new("due"));
+/// }
+///
+/// let order = DeliveryBuilder::new(Message::new("paid")).build();
+/// invoice(order.clone());
+/// let [(topic, message)] = &testing::outputs(&order)[..] else { panic!() };
+/// assert_eq!((topic.as_str(), &message.payload().unwrap()[..]), ("invoices", &b"due"[..]));
+/// ```
+pub fn outputs(delivery: &Delivery) -> Vec<(String, Message)> {
+    let mut outputs = delivery.take_outputs();
+    assign_ids(delivery.group(), delivery, &mut outputs);
+    outputs.into_iter().map(|output| (output.topic, output.message)).collect()
 }
 
 /// Returns the argument of a callback for assignments or for start offsets. Its cluster is called `test`, and

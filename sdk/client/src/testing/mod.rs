@@ -6,4 +6,4 @@ mod delivery;
 pub use cluster::{
     Api, BrokerError, FAST_CONSUMER_PROTOCOL_PROPERTIES, FAST_GROUP_PROPERTIES, MockCluster, MockClusterError,
 };
-pub use delivery::{DeliveryBuilder, assignment, batch};
+pub use delivery::{DeliveryBuilder, assignment, batch, outputs};

@@ -2,13 +2,10 @@
 
 use opentelemetry::{
     Context, KeyValue, global,
-    trace::{FutureExt, Link, SpanKind, Status, TraceContextExt, Tracer},
+    trace::{FutureExt, Link, SpanContext, SpanKind, Status, TraceContextExt, Tracer},
 };
 
-use super::{
-    ConsumedRecord,
-    w3c::{self, PARENT, STATE},
-};
+use super::{ConsumedRecord, PARENT, STATE, w3c};
 use crate::message::{Message, Receipt};
 
 /// The bytes that the trace header takes in the buffer pool: two copies, plus the overhead of any header.
@@ -47,11 +44,7 @@ impl SendSpan {
         let span = parent.with_span(builder.start_with_context(&tracer, &parent));
         let context = span.span().span_context().clone();
         if is_new && context.is_valid() {
-            message.headers.push(header_of(PARENT, w3c::parent(&context)));
-            let state = context.trace_state().header();
-            if !state.is_empty() {
-                message.headers.push(header_of(STATE, state));
-            }
+            name_span(message, &context);
         }
         Self(Some(span))
     }
@@ -138,6 +131,23 @@ impl ProcessSpan {
             fail(&self.0, error_type, description);
         }
         self.0.span().end();
+    }
+}
+
+/// Replaces the message's trace headers by those of the current span, if there is one.
+pub(super) fn name_current_span(message: &mut Message) {
+    let current = Context::map_current(|context| context.span().span_context().clone());
+    if current.is_valid() {
+        message.headers.retain(|header| header.name != PARENT && header.name != STATE);
+        name_span(message, &current);
+    }
+}
+
+fn name_span(message: &mut Message, span: &SpanContext) {
+    message.headers.push(header_of(PARENT, w3c::parent(span)));
+    let state = span.trace_state().header();
+    if !state.is_empty() {
+        message.headers.push(header_of(STATE, state));
     }
 }
 

@@ -15,7 +15,21 @@ pub(crate) use disabled::{COST, ProcessSpan, SendSpan, UNTRACED};
 #[cfg(feature = "opentelemetry")]
 pub(crate) use enabled::{COST, ProcessSpan, SendSpan, UNTRACED};
 
-use crate::message::headers::Headers;
+use crate::message::{Header, Message, headers::Headers};
+
+const PARENT: &str = "traceparent";
+const STATE: &str = "tracestate";
+
+/// Makes an output a child of the current span. Without one, the output stays in the trace of its `input`.
+pub(crate) fn continue_in(output: &mut Message, input: Headers<'_>) {
+    #[cfg(feature = "opentelemetry")]
+    enabled::name_current_span(output);
+    if output.headers.iter().all(|header| header.name != PARENT) {
+        output
+            .headers
+            .extend([PARENT, STATE].into_iter().filter_map(|name| input.last(name)).map(Header::from));
+    }
+}
 
 /// The parts of a consumed record that a span needs.
 #[cfg_attr(not(feature = "opentelemetry"), expect(dead_code, reason = "only spans read the fields"))]

@@ -4,9 +4,6 @@ use std::str::FromStr;
 
 use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
 
-pub(super) const PARENT: &str = "traceparent";
-pub(super) const STATE: &str = "tracestate";
-
 /// Formats the `traceparent` header for the children of `span`.
 pub(super) fn parent(span: &SpanContext) -> String {
     let sampled = span.trace_flags() & TraceFlags::SAMPLED;

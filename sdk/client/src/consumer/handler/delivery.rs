@@ -7,6 +7,7 @@ use zms_core::metadata::name::{ClusterName, GroupName, TopicName};
 
 use super::{
     cancellation::Cancellation,
+    outputs::{Outbox, Output},
     stored_retry::{NextAttempt, StoredRetry},
 };
 use crate::{
@@ -42,6 +43,19 @@ struct Contents {
     records: Records,
     /// For each record of a retry topic, its headers. Empty for any other topic.
     retries: Vec<Option<StoredRetry>>,
+    outbox: Outbox,
+}
+
+impl Drop for Contents {
+    fn drop(&mut self) {
+        let outputs = self.outbox.left_over();
+        // The next owner repeats a call that was cancelled, and with it the call's outputs.
+        if outputs > 0 && !self.cancellation.has_ended_calls() {
+            let Origin { group, topic, .. } = &*self.origin;
+            tracing::error!(%group, %topic, partition = self.records.partition(), outputs,
+                "outputs were not sent, because their handler calls had ended before");
+        }
+    }
 }
 
 /// The group, cluster and topic that a client consumes.
@@ -77,7 +91,7 @@ impl RecordBatch {
             Some(_) => records.iter().map(|record| StoredRetry::parse(record.headers)).collect(),
             None => Vec::new(),
         };
-        Self(Arc::new(Contents { origin, log_id, cancellation, records, retries }))
+        Self(Arc::new(Contents { origin, log_id, cancellation, records, retries, outbox: Outbox::default() }))
     }
 
     #[inline]
@@ -107,6 +121,12 @@ impl RecordBatch {
 
     pub(crate) fn key(&self, index: usize) -> Option<&[u8]> {
         self.0.records.key(index)
+    }
+
+    /// Takes the outputs of a call that has ended.
+    #[inline]
+    pub(crate) fn take_outputs(&self, index: usize, attempt: u32) -> Vec<Output> {
+        self.0.outbox.take(index, attempt)
     }
 
     #[inline]
@@ -143,6 +163,15 @@ impl Delivery {
     /// Describes the place of a retry's first attempt.
     pub(crate) fn original_place(&self) -> Option<String> {
         self.retry().map(|retry| format!("{}/{}@{}", retry.topic, retry.partition, retry.offset))
+    }
+
+    pub(super) fn queue_output(&self, output: Output) {
+        self.batch.0.outbox.push(self.index, self.attempt, output);
+    }
+
+    #[cfg(feature = "testing")]
+    pub(crate) fn take_outputs(&self) -> Vec<Output> {
+        self.batch.take_outputs(self.index, self.attempt)
     }
 
     pub(super) fn cancellation(&self) -> &Arc<Cancellation> {
@@ -228,7 +257,7 @@ impl Delivery {
         self.stored_headers().last(name)?.value
     }
 
-    /// Returns the [id](crate::Message::id) that the producer has set, if any.
+    /// Returns the [id](crate::Message::id) that the producer has set or [derived](Self::send), if any.
     ///
     /// Unlike the offset, the id stays the same when a failover resends the message, and when an operator
     /// replays its dead letter. A handler that stores the id in the same database transaction as its effect

@@ -11,6 +11,7 @@ mod forward;
 pub(crate) mod json;
 pub(crate) mod log_id;
 pub(crate) mod outcome;
+pub(crate) mod outputs;
 pub(crate) mod permanent;
 pub(crate) mod retry_policy;
 pub(crate) mod running_calls;

@@ -69,6 +69,7 @@ impl Subscriber {
                 route,
                 registration: None,
                 dead_letters: None,
+                outputs: None,
                 registry: None,
                 peers: None,
                 claim: Box::new(()),
