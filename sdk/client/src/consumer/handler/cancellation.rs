@@ -55,6 +55,10 @@ impl Cancellation {
         self.expiry.is_cancelled()
     }
 
+    pub(crate) fn expired(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.expiry.clone().cancelled_owned()
+    }
+
     pub(crate) fn abort(&self) {
         self.expire();
         self.abort.cancel();
@@ -127,7 +131,7 @@ impl Delivery {
     /// shutdown's deadline. If the partition was lost or was the target of a seek, it completes at once.
     #[doc(hidden)]
     pub fn assignment_expired(&self) -> impl Future<Output = ()> + Send + use<> {
-        self.cancellation().expiry.clone().cancelled_owned()
+        self.cancellation().expired()
     }
 }
 

@@ -55,7 +55,7 @@ pub(crate) struct PartitionEpoch {
     /// Counts the runs in progress and rejects new ones after [`stop`](Self::stop). A run enters the gate before it
     /// calls a handler, so a thread that stops the epoch and then sees no run knows that none will start.
     runs: TopicGate,
-    /// The runs that only wait for the acknowledgement of a dead letter or a retry.
+    /// The runs that only wait for the acknowledgement of outputs, a dead letter or a retry.
     publishing: AtomicUsize,
     /// Set once the member has let go of the partition.
     is_released: AtomicBool,
@@ -300,11 +300,16 @@ pub(crate) struct RunGuard {
 }
 
 impl RunGuard {
-    /// Notes that the run has left the handler, and waits for a dead letter or a retry to be stored.
+    /// Notes that the run has left the handler, and waits for outputs, a dead letter or a retry to be stored.
     pub(crate) fn begin_publishing(&mut self) {
         if !std::mem::replace(&mut self.is_publishing, true) {
             self.epoch.publishing.fetch_add(1, Relaxed);
         }
+    }
+
+    /// Completes when the member is about to stop waiting for the run.
+    pub(crate) fn expired(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.epoch.cancellation.expired()
     }
 
     /// Marks a message as done.

@@ -61,10 +61,12 @@ impl PartitionState {
             return format!("the message at offset {} is being retried", failing.offset);
         }
         let has_fetched = progress.is_some_and(|progress| progress.tracker.window_len() > 0);
+        let is_publishing = self.assignment.as_ref().is_some_and(|it| it.running() > it.calls());
         let reason = match (self.obstacle, self.paused) {
             (Some(FetchObstacle::NoLeader), _) => "it has no leader",
             (Some(FetchObstacle::NoResponse), _) => "its leader does not respond",
             (Some(FetchObstacle::Muted), _) => THROTTLED,
+            _ if is_publishing => "the brokers have not acknowledged an output, a retry or a dead letter",
             _ if has_fetched => "its next message waits for a worker or for the rate limit",
             (_, Some(PauseReason::Starting)) => "its start offset or a seek is pending",
             (_, Some(PauseReason::Barrier)) => {

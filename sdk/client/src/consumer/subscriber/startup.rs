@@ -17,8 +17,9 @@ use crate::consumer::{
     subscription::Subscription,
     worker::{
         call_slots::CallSlots, dead_letter_publisher::DeadLetterPublisher, delayed::DueRule,
-        lanes::BatchSize, limiter::HandlerLimiter, outcome_processor::OutcomeProcessor, pool::PoolConfig,
-        pool_sizer::PoolSizer, retry_store::RetryStore, runner::Runner,
+        lanes::BatchSize, limiter::HandlerLimiter, outcome_processor::OutcomeProcessor,
+        pending_calls::Outputs, pool::PoolConfig, pool_sizer::PoolSizer, retry_store::RetryStore,
+        runner::Runner,
     },
 };
 use crate::{
@@ -63,7 +64,8 @@ pub(super) fn start(
     let retries = reader.as_ref().map(|reader| Arc::clone(&reader.store));
     let failure_topics = std::mem::take(&mut binding.failure_topics);
     let is_member = !options.mode.is_manual_assign() && !binding.route.borrow().broadcast;
-    let handling = Handling { workers, batch_size, runner, limiter: Arc::clone(&limiter), retries };
+    let outputs = Arc::new(outputs_of(&binding, &options));
+    let handling = Handling { workers, batch_size, runner, outputs, limiter: Arc::clone(&limiter), retries };
     let topics = std::iter::once(binding).chain(others).map(|binding| (binding, options.clone()));
     let mut loops: Vec<PollLoop> = Vec::new();
     let mut writers = Vec::new();
@@ -104,12 +106,33 @@ fn check_start_offsets(binding: &GroupBinding, options: &Options) -> Result<(), 
     }
 }
 
+fn outputs_of(binding: &GroupBinding, options: &Options) -> Outputs {
+    let Some(sink) = binding.outputs.clone() else {
+        return Outputs::refused("a subscription without a handle has no outputs");
+    };
+    if options.start_offsets.is_some() {
+        return Outputs::refused(
+            "a subscription with start_offsets has no outputs, because a crash after the service has stored an \
+             offset would lose them; store them in an outbox table instead",
+        );
+    }
+    let mut scope = binding.group.to_string();
+    // All standalone readers of a topic have its name as their group.
+    if options.mode.standalone {
+        // A suffix tells whether the handle has a registry, which must not change the ids.
+        let instance = options.client_id.split('+').next();
+        scope.extend(["/", options.mode.positions_as.as_deref().or(instance).unwrap_or_default()]);
+    }
+    Outputs::new(sink, scope)
+}
+
 /// The handler, limits and retry topic that the poll loops of a subscription share.
 #[derive(Clone)]
 struct Handling {
     workers: NonZeroUsize,
     batch_size: BatchSize,
     runner: Arc<dyn Runner>,
+    outputs: Arc<Outputs>,
     limiter: Arc<HandlerLimiter>,
     retries: Option<Arc<RetryStore>>,
 }
@@ -118,7 +141,7 @@ struct Handling {
 fn prepare(
     binding: GroupBinding,
     mut options: Options,
-    Handling { workers, batch_size, runner, limiter, retries }: Handling,
+    Handling { workers, batch_size, runner, outputs, limiter, retries }: Handling,
     failure_topics: &FailureTopics,
     beside: Option<&SubscriptionContext>,
 ) -> Result<PollLoop, SubscribeError> {
@@ -160,6 +183,7 @@ fn prepare(
         options.retry.clone(),
         options.timeout,
         publisher,
+        outputs,
         limiter,
         Arc::clone(&shared.stats),
     );

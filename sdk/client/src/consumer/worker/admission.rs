@@ -1,4 +1,5 @@
-//! The wait of a worker before a run, in a subscription whose pools share their limits.
+//! The wait of a worker before a run, for the limits that the pools of a subscription share, and for
+//! room in the send buffer.
 
 use std::{
     pin::pin,
@@ -7,31 +8,36 @@ use std::{
     thread::{self, Thread},
 };
 
+use futures_util::future::OptionFuture;
+
 use super::{call_slots::Slot, key_locks::KeyGuard, lanes::BatchSize, runner::Worker};
 
 /// Lets a worker call the handler until it is dropped.
 pub(super) struct Admission {
-    _slot: Slot,
+    _slot: Option<Slot>,
     _keys: Option<Vec<KeyGuard>>,
 }
 
 impl Worker {
-    /// Returns the wait for the run that has just been opened, or `None` if the subscription has one pool.
-    pub(super) fn admission(&self) -> Option<impl Future<Output = Admission> + Send + use<>> {
+    /// Returns the wait for the run that has just been opened, or `None` if it needs none.
+    pub(super) fn admission(&mut self) -> Option<impl Future<Output = Admission> + Send + use<>> {
         let limiter = &self.shared.processor.limiter;
-        let slots = limiter.slots.clone()?;
+        let (slots, unsent_outputs) = (limiter.slots.clone(), self.unsent_outputs.take());
+        if slots.is_none() && unsent_outputs.is_none() {
+            return None;
+        }
         let count = match self.shared.batch_size {
+            BatchSize::One if self.run.is_long_turn => usize::MAX,
             BatchSize::One => 1,
             BatchSize::UpTo(limit) => limit.get(),
         };
         let keys = limiter.keys.as_ref().map(|locks| locks.lock(&mut self.run.messages().take(count)));
         Some(async move {
+            OptionFuture::from(unsent_outputs).await;
             // A worker that held a slot while it waited for a key could keep the key's holder from running.
-            let keys = match keys {
-                Some(keys) => Some(keys.await),
-                None => None,
-            };
-            Admission { _slot: slots.acquire().await, _keys: keys }
+            let keys = OptionFuture::from(keys).await;
+            let slot = OptionFuture::from(slots.map(async |slots| slots.acquire().await)).await;
+            Admission { _slot: slot, _keys: keys }
         })
     }
 }

@@ -8,6 +8,7 @@ use crate::{
     consumer::{
         handler::{
             delivery::{Delivery, RecordBatch},
+            outputs::Output,
             stored_retry::NextAttempt,
         },
         partition::epoch::PartitionEpoch,
@@ -85,6 +86,12 @@ impl<'a> QueuedMessage<'a> {
     #[inline]
     pub(crate) fn attempt(self) -> u32 {
         self.attempt.saturating_add(self.stored().failed)
+    }
+
+    /// Takes the outputs of the call that has just ended.
+    #[inline]
+    pub(super) fn take_outputs(self) -> Vec<Output> {
+        self.batch.records.take_outputs(self.index as usize, self.attempt())
     }
 
     #[inline]

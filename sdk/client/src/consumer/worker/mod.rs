@@ -12,6 +12,7 @@ pub(crate) mod lanes;
 pub(crate) mod limiter;
 pub(crate) mod outcome_processor;
 mod paused_entries;
+pub(crate) mod pending_calls;
 pub(crate) mod pool;
 pub(crate) mod pool_sizer;
 mod retry_scheduler;

@@ -9,6 +9,7 @@ use super::{
     dead_letter_publisher::{DeadLetterAttempt, DeadLetterPublisher, describe_failure},
     delayed::ms_after,
     limiter::HandlerLimiter,
+    pending_calls::Outputs,
 };
 use crate::{
     consumer::{
@@ -45,6 +46,7 @@ pub(crate) enum NextAction {
 pub(crate) struct OutcomeProcessor {
     pub(crate) stats: Arc<Stats>,
     pub(crate) publisher: DeadLetterPublisher,
+    pub(super) outputs: Arc<Outputs>,
     pub(crate) limiter: Arc<HandlerLimiter>,
     /// The limit for one attempt.
     pub(super) timeout: Option<Duration>,
@@ -61,6 +63,7 @@ impl OutcomeProcessor {
         retry: RetryPolicy,
         timeout: Option<Duration>,
         publisher: DeadLetterPublisher,
+        outputs: Arc<Outputs>,
         limiter: Arc<HandlerLimiter>,
         stats: Arc<Stats>,
     ) -> Self {
@@ -68,6 +71,7 @@ impl OutcomeProcessor {
         Self {
             stats,
             publisher,
+            outputs,
             limiter,
             timeout,
             retry,

@@ -2,7 +2,8 @@
 
 use std::{
     any::Any,
-    collections::{HashSet, VecDeque},
+    collections::{BTreeMap, HashSet, VecDeque},
+    num::NonZeroUsize,
     ops::RangeInclusive,
     sync::Arc,
     time::{Duration, Instant},
@@ -14,6 +15,7 @@ use super::{
     limiter::Call,
     outcome_processor::{HandlerResult, NextAction, OutcomeProcessor},
     paused_entries::paused_partition,
+    pending_calls::PendingCalls,
     stopwatch::Stopwatch,
     worker_status::{Running, WorkerStatus},
 };
@@ -22,6 +24,7 @@ use crate::consumer::{
         batch::{Batch, Outcomes},
         delivery::Delivery,
         outcome::Outcome,
+        outputs::Output,
     },
     partition::{epoch::RunGuard, pauses::Pauses},
 };
@@ -29,6 +32,10 @@ use crate::consumer::{
 /// A run begins no further call after this time, so that a round of a worker's partitions stays short with
 /// slow handlers too. Changing the partition takes microseconds.
 const TURN_TIME: Duration = Duration::from_millis(100);
+
+/// The most messages in a partition's turn if the handler has outputs. The partition then waits for one round trip
+/// after each turn, so the usual 64 would limit it to 30,000 messages a second with a broker 2 ms away.
+const LONG_TURN: NonZeroUsize = NonZeroUsize::new(2048).unwrap();
 
 /// The return value or the panic of a handler call.
 pub(super) type CallResult<T> = Result<T, Box<dyn Any + Send>>;
@@ -55,6 +62,10 @@ pub(crate) struct WorkerRun {
     /// The run must not begin another call. Either adaptive concurrency has changed the number of workers,
     /// and the pool is resized between runs, or the worker has locked only the first message's key.
     is_over: bool,
+    /// The run has up to [`LONG_TURN`] messages, and the worker locks the keys of them all.
+    pub(super) is_long_turn: bool,
+    /// Set from the first call that has outputs.
+    pending: Option<Box<PendingCalls>>,
     calls: usize,
     stopwatch: Stopwatch,
 }
@@ -89,6 +100,8 @@ impl WorkerRun {
             throttled_until: None,
             call: None,
             is_over: false,
+            is_long_turn: false,
+            pending: None,
             calls: 0,
             stopwatch: Stopwatch::new(),
         }
@@ -97,10 +110,13 @@ impl WorkerRun {
     /// Starts a run on a queue entry. Returns `false` if there is nothing to handle.
     pub(super) fn open(&mut self, entry: Entry, lanes: &Lanes, batch_size: BatchSize) -> bool {
         self.lane = None;
-        self.is_over = false;
+        (self.is_over, self.is_long_turn) = (false, false);
         match entry {
             Entry::Lane(lane, ticket) => {
                 self.lane = Some(lane);
+                let is_turn = matches!(batch_size, BatchSize::One) && !matches!(lane, Lane::Key(_));
+                self.is_long_turn = is_turn && self.processor.outputs.is_used();
+                let batch_size = if self.is_long_turn { BatchSize::UpTo(LONG_TURN) } else { batch_size };
                 lanes.take(lane, ticket, batch_size, &mut self.slices);
             }
             Entry::One(slice) => self.slices.push_back(slice),
@@ -153,8 +169,35 @@ impl WorkerRun {
     pub(super) fn end_done(&mut self) {
         self.end_call();
         let (Some(slice), Some(guard)) = (self.slices.front(), &self.guard) else { return };
-        if !guard.was_cancelled([slice.first().offset()]) {
+        let outputs = slice.first().take_outputs();
+        if guard.was_cancelled([slice.first().offset()]) {
+            return;
+        }
+        if outputs.is_empty() && self.pending.is_none() {
             self.processor.complete(slice.first(), guard, self.worker);
+            self.advance();
+        } else {
+            self.defer((Outcome::Done, None), outputs);
+        }
+    }
+
+    /// Leaves the result of the first message's call until the run's outputs are acknowledged.
+    #[cold]
+    fn defer(&mut self, result: HandlerResult, outputs: Vec<Output>) {
+        let destination = &self.processor.outputs;
+        if self.pending.is_none() {
+            let guard = self.guard.take();
+            self.pending = guard.map(|guard| Box::new(PendingCalls::new(destination, guard, self.worker)));
+        }
+        let (Some(pending), Some(slice)) = (&mut self.pending, self.slices.front()) else { return };
+        let is_done = result.0 == Outcome::Done;
+        if is_done {
+            pending.push(destination, slice.nth(0), outputs);
+        } else {
+            pending.push_failure(result);
+        }
+        self.is_over |= pending.is_full();
+        if is_done {
             self.advance();
         }
     }
@@ -183,9 +226,13 @@ impl WorkerRun {
         self.end_call();
         let (Some(slice), Some(guard)) = (self.slices.front_mut(), &self.guard) else { return };
         let result = ended.unwrap_or_else(|panic| self.processor.panicked(panic));
+        let outputs = slice.first().take_outputs();
         if guard.was_cancelled([slice.first().offset()]) {
             // The message is dropped with the others of its assignment.
             return;
+        }
+        if self.pending.is_some() || (result.0 == Outcome::Done && !outputs.is_empty()) {
+            return self.defer(result, outputs);
         }
         match self.processor.process(slice.first(), guard, self.worker, result) {
             NextAction::Done => self.advance(),
@@ -225,8 +272,14 @@ impl WorkerRun {
             let (outcome, reason) = self.processor.panicked(panic);
             Outcomes::Same(outcome, reason)
         });
+        let outputs = self.messages().map(QueuedMessage::take_outputs).enumerate();
+        let outputs: BTreeMap<_, _> =
+            outputs.filter(|(index, it)| !it.is_empty() && outcomes.of(*index).0 == Outcome::Done).collect();
         if guard.was_cancelled(self.messages().map(QueuedMessage::offset)) {
             return;
+        }
+        if !outputs.is_empty() {
+            return self.defer_batch(&outcomes, outputs);
         }
         if self.needs_isolation(&outcomes) {
             self.slices = self.slices.iter().flat_map(BatchSlice::isolate).collect();
@@ -267,6 +320,18 @@ impl WorkerRun {
             first.assignment().set_failed_batch(offsets, matches!(outcomes, Outcomes::Same(..)));
         }
         self.slices = failed;
+    }
+
+    /// Stops at the first failure, because the outputs of later messages must not pass those of its retry.
+    fn defer_batch(&mut self, outcomes: &Outcomes, mut outputs: BTreeMap<usize, Vec<Output>>) {
+        for index in 0..self.messages().count() {
+            let result = outcomes.of(index);
+            let has_failed = result.0 != Outcome::Done;
+            self.defer(result, outputs.remove(&index).unwrap_or_default());
+            if has_failed {
+                return;
+            }
+        }
     }
 
     /// Returns `true` if the failure of a whole batch would take all its messages to the last step of the retry
@@ -314,6 +379,11 @@ impl WorkerRun {
         };
         let (outcome, reason) = self.processor.timed_out();
         (outcome, reason.map(|reason| format!("{reason}: {cause}")))
+    }
+
+    /// Takes the calls that await their outputs. They must get the result of [`close`](Self::close).
+    pub(super) fn take_pending(&mut self) -> Option<Box<PendingCalls>> {
+        self.pending.take()
     }
 
     /// Ends the run.
@@ -374,7 +444,7 @@ impl WorkerRun {
         if let Some(call) = self.call.take() {
             self.is_over = self.processor.limiter.end(call);
         }
-        self.is_over |= self.processor.limiter.keys.is_some();
+        self.is_over |= self.processor.limiter.keys.is_some() && !self.is_long_turn;
     }
 
     fn has_dead_letter(&self) -> bool {

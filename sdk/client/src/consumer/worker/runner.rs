@@ -4,7 +4,10 @@ use std::{io, sync::Arc, time::Instant};
 
 use crossbeam_utils::sync::{Parker, Unparker};
 use futures_util::task::AtomicWaker;
-use tokio::{sync::Notify, task::AbortHandle};
+use tokio::{
+    sync::{Notify, oneshot},
+    task::AbortHandle,
+};
 use zms_core::consumer::run_queue::{Next, WorkerHandle};
 
 use super::{
@@ -51,6 +54,8 @@ pub(crate) struct Worker {
     pub(super) run: WorkerRun,
     /// Workers to wake; empty between calls.
     pub(super) wake: Vec<usize>,
+    /// Ends when the outputs of the last run are in the send buffer, if they were not at its end.
+    pub(super) unsent_outputs: Option<oneshot::Receiver<()>>,
 }
 
 /// Wakes one worker. If the worker is not waiting, its next wait returns immediately.
@@ -100,8 +105,9 @@ impl Worker {
     }
 
     pub(super) fn finish_run(&mut self, clock: impl Fn() -> Instant) {
-        let left = retry_scheduler::reschedule(&self.shared, self.run.close(), clock);
-        if let Some(entry) = left {
+        if let Some(pending) = self.run.take_pending() {
+            self.unsent_outputs = pending.settle_later(&self.shared, self.run.close());
+        } else if let Some(entry) = retry_scheduler::reschedule(&self.shared, self.run.close(), clock) {
             self.shared.queue.put_back(&self.handle, entry, &mut self.wake);
             self.shared.wake(&mut self.wake);
         }

@@ -148,7 +148,7 @@ impl PoolState {
             Arc::clone(&slots[index].status)
         };
         let run = WorkerRun::new(Arc::clone(&self.processor), Arc::clone(&self.pauses), status, index);
-        let worker = Worker { shared: Arc::clone(self), handle, run, wake: Vec::new() };
+        let worker = Worker { shared: Arc::clone(self), handle, run, wake: Vec::new(), unsent_outputs: None };
         match self.runner.start(Box::new(worker)) {
             Ok(abort) => {
                 self.slots.lock()[index].abort = abort;

@@ -33,6 +33,10 @@ use crate::{
     trace::ProcessSpan,
 };
 
+/// The application acknowledges in any order, so outputs could not keep that of their inputs.
+const NO_OUTPUTS: &str =
+    "a stream has no outputs; await Zms::send before the acknowledgement, or use a handler";
+
 /// A message that the stream has yielded and the application has not settled.
 pub(super) struct InFlight {
     message: Message,
@@ -170,6 +174,11 @@ impl InFlight {
 
     pub(super) fn settle(self, result: HandlerResult) {
         let Self { mut message, guard, since, trace, keys: _keys } = self;
+        let has_outputs = !message.slice.first().take_outputs().is_empty();
+        let result = match result.0 {
+            Outcome::Done if has_outputs => (Outcome::Permanent(NO_OUTPUTS.to_owned()), None),
+            _ => result,
+        };
         trace.end(|| failure(&Ok(&result), |result| HandlerResult::clone(result)));
         let processor = &message.pool.processor;
         processor.stats.times.count(micros(now().saturating_duration_since(since)));
