@@ -20,7 +20,7 @@ pub mod status;
 mod telemetry;
 #[cfg(feature = "testing")]
 pub mod testing;
-mod trace;
+pub mod trace;
 pub mod util;
 
 #[doc(inline)]

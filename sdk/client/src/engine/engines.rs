@@ -23,6 +23,7 @@ use super::{
 use crate::{
     config::{client_properties::ClientProperties, secret_policy::SecretPolicy},
     registry::port::SharedRegistry,
+    trace::note_broker_kind,
 };
 
 /// The engine for each kind of broker. The default supports Kafka, and `RocketMQ` with the feature `rocketmq`.
@@ -126,6 +127,7 @@ impl Engines {
         let client = ClientProperties::new(cluster, own);
         self.secrets.check(&client).map_err(|reason| OpenError::NotAllowed { cluster: name(), reason })?;
         client.check_address_protocols().map_err(|reason| OpenError::Config { cluster: name(), reason })?;
+        note_broker_kind(cluster.name.as_arc(), kind_of(cluster));
         table.select(client.into_cluster())
     }
 

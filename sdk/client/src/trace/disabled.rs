@@ -1,7 +1,7 @@
 //! No-op spans, for builds without the `opentelemetry` feature.
 #![allow(clippy::unused_self, reason = "the signatures match those of the real spans")]
 
-use super::ConsumedRecord;
+use super::{ConsumedRecord, SendFailure};
 use crate::message::{Message, Receipt};
 
 pub(crate) const COST: usize = 0;
@@ -18,7 +18,7 @@ impl SendSpan {
         Self
     }
 
-    pub(crate) fn end<E>(&mut self, _: &Result<Receipt, E>, _: impl FnOnce(&E) -> bool) {}
+    pub(crate) fn end<E>(&mut self, _: &Result<Receipt, E>, _: impl FnOnce(&E) -> SendFailure<'_>) {}
 }
 
 impl ProcessSpan {
@@ -28,10 +28,6 @@ impl ProcessSpan {
 
     pub(crate) fn call<T>(&self, handler: impl FnOnce() -> T) -> T {
         handler()
-    }
-
-    pub(crate) fn wait<F: Future>(&self, handler: F) -> F {
-        handler
     }
 
     pub(crate) fn end(self, _: impl FnOnce() -> Option<(&'static str, String)>) {}

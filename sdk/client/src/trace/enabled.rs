@@ -2,10 +2,10 @@
 
 use opentelemetry::{
     Context, KeyValue, global,
-    trace::{FutureExt, Link, SpanContext, SpanKind, Status, TraceContextExt, Tracer},
+    trace::{Link, SpanContext, SpanKind, Status, TraceContextExt, Tracer},
 };
 
-use super::{ConsumedRecord, PARENT, STATE, w3c};
+use super::{ConsumedRecord, PARENT, STATE, SendFailure, messaging_system, w3c};
 use crate::message::{Message, Receipt};
 
 /// The bytes that the trace header takes in the buffer pool: two copies, plus the overhead of any header.
@@ -15,7 +15,7 @@ pub(crate) const COST: usize = 2 * (PARENT.len() + 55) + 160;
 pub(crate) const UNTRACED: Option<SendSpan> = None;
 
 const SCOPE: &str = "zms-sdk";
-const PARTITION: &str = "messaging.destination.partition.id";
+const SYSTEM: &str = "messaging.system";
 
 /// The span of a send. If it is dropped before [`end`](Self::end), it records the message as not sent.
 pub(crate) struct SendSpan(Option<Context>);
@@ -49,24 +49,22 @@ impl SendSpan {
         Self(Some(span))
     }
 
-    /// Ends the span. `is_unknown` tells whether the broker may have written the record despite the error.
+    /// Ends the span. Only now is its cluster certain, because the topic may migrate during the send.
     pub(crate) fn end<E: ToString>(
         &mut self,
         result: &Result<Receipt, E>,
-        is_unknown: impl FnOnce(&E) -> bool,
+        describe: impl FnOnce(&E) -> SendFailure<'_>,
     ) {
         let Some(context) = self.0.take() else { return };
         let span = context.span();
         match result {
             Ok(Receipt { cluster, partition, offset, .. }) => {
-                span.set_attribute(KeyValue::new("zms.cluster", cluster.to_string()));
-                span.set_attribute(KeyValue::new(PARTITION, partition.to_string()));
-                if let Some(offset) = offset {
-                    span.set_attribute(KeyValue::new("messaging.kafka.offset", *offset));
-                }
+                span.set_attributes(place(cluster, *partition, *offset));
             }
             Err(error) => {
-                let error_type = if is_unknown(error) { "outcome_unknown" } else { "not_sent" };
+                let SendFailure { cluster, is_unknown } = describe(error);
+                span.set_attributes(cluster.and_then(messaging_system).map(|it| KeyValue::new(SYSTEM, it)));
+                let error_type = if is_unknown { "outcome_unknown" } else { "not_sent" };
                 fail(&context, error_type, error.to_string());
             }
         }
@@ -94,12 +92,8 @@ impl ProcessSpan {
         let Some(first) = messages.first().map(&describe) else { return Self(Context::new()) };
         let topic = first.topic;
         let mut attributes = attributes("process", topic);
-        attributes.extend([
-            KeyValue::new("messaging.consumer.group.name", first.group.to_owned()),
-            KeyValue::new(PARTITION, first.partition.to_string()),
-            KeyValue::new("messaging.kafka.offset", first.offset),
-            KeyValue::new("zms.cluster", first.cluster.to_owned()),
-        ]);
+        attributes.push(KeyValue::new("messaging.consumer.group.name", first.group.to_owned()));
+        attributes.extend(place(first.cluster, first.partition, Some(first.offset)));
         let builder = tracer.span_builder(format!("process {topic}")).with_kind(SpanKind::Consumer);
         let root = Context::new();
         let (parent, links) = if let [message] = messages {
@@ -118,11 +112,6 @@ impl ProcessSpan {
     pub(crate) fn call<T>(&self, handler: impl FnOnce() -> T) -> T {
         let _current = self.0.clone().attach();
         handler()
-    }
-
-    /// Runs an async handler within the span.
-    pub(crate) fn wait<F: Future>(&self, handler: F) -> impl Future<Output = F::Output> + use<F> {
-        handler.with_context(self.0.clone())
     }
 
     /// Ends the span. For a failed call, `failure` returns its `error.type` and description.
@@ -158,11 +147,23 @@ fn fail(context: &Context, error_type: &'static str, description: String) {
 
 fn attributes(operation: &'static str, topic: &str) -> Vec<KeyValue> {
     vec![
-        KeyValue::new("messaging.system", "kafka"),
         KeyValue::new("messaging.operation.name", operation),
         KeyValue::new("messaging.operation.type", operation),
         KeyValue::new("messaging.destination.name", topic.to_owned()),
     ]
+}
+
+fn place(cluster: &str, partition: i32, offset: Option<i64>) -> impl Iterator<Item = KeyValue> {
+    let system = messaging_system(cluster);
+    // The conventions have an offset only for Kafka.
+    let offset_name = if system == Some("kafka") { "messaging.kafka.offset" } else { "zms.offset" };
+    let attributes = [
+        system.map(|system| KeyValue::new(SYSTEM, system)),
+        Some(KeyValue::new("zms.cluster", cluster.to_owned())),
+        Some(KeyValue::new("messaging.destination.partition.id", partition.to_string())),
+        offset.map(|offset| KeyValue::new(offset_name, offset)),
+    ];
+    attributes.into_iter().flatten()
 }
 
 fn header_of(name: &str, value: String) -> crate::message::Header {

@@ -1,12 +1,14 @@
 //! Trace propagation from producers to handlers, through the W3C `traceparent` record header.
 //!
 //! With the `opentelemetry` feature, sends and handler calls are spans of the globally installed tracer provider.
-//! Without it, the span types are empty and compile to nothing.
+//! Without it, those span types are empty and compile to nothing. A call also has a `tracing` span.
 
+mod call;
 #[cfg(not(feature = "opentelemetry"))]
 mod disabled;
 #[cfg(feature = "opentelemetry")]
 mod enabled;
+mod system;
 #[cfg(feature = "opentelemetry")]
 mod w3c;
 
@@ -15,6 +17,8 @@ pub(crate) use disabled::{COST, ProcessSpan, SendSpan, UNTRACED};
 #[cfg(feature = "opentelemetry")]
 pub(crate) use enabled::{COST, ProcessSpan, SendSpan, UNTRACED};
 
+pub use self::system::messaging_system;
+pub(crate) use self::{call::CallSpan, system::note_broker_kind};
 use crate::message::{Header, Message, headers::Headers};
 
 const PARENT: &str = "traceparent";
@@ -40,4 +44,13 @@ pub(crate) struct ConsumedRecord<'a> {
     pub(crate) partition: i32,
     pub(crate) offset: i64,
     pub(crate) headers: Headers<'a>,
+}
+
+/// The parts of a failed send that a span needs.
+#[cfg_attr(not(feature = "opentelemetry"), expect(dead_code, reason = "only spans read the fields"))]
+#[derive(Default)]
+pub(crate) struct SendFailure<'a> {
+    pub(crate) cluster: Option<&'a str>,
+    /// The broker may have written the record despite the error.
+    pub(crate) is_unknown: bool,
 }

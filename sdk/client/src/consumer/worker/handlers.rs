@@ -20,7 +20,7 @@ use crate::{
         delivery::Delivery,
         outcome::{IntoOutcome, Outcome},
     },
-    trace::{ConsumedRecord, ProcessSpan},
+    trace::{CallSpan, ConsumedRecord},
 };
 
 /// A handler that runs on a worker thread.
@@ -66,7 +66,7 @@ fn unless_done(result: HandlerResult) -> Option<Box<HandlerResult>> {
 
 /// Ends a call with one message.
 #[inline]
-fn end_call(run: &mut WorkerRun, trace: ProcessSpan, ended: CallResult<Option<Box<HandlerResult>>>) {
+fn end_call(run: &mut WorkerRun, trace: CallSpan, ended: CallResult<Option<Box<HandlerResult>>>) {
     if let Some(ended) = ended.transpose() {
         let ended = ended.map(|result| *result);
         trace.end(|| failure(&ended, HandlerResult::clone));
@@ -84,7 +84,7 @@ where
 {
     fn handle(&self, run: &mut WorkerRun) {
         while let Some(delivery) = run.next() {
-            let trace = ProcessSpan::begin(from_ref(&delivery), traced);
+            let trace = CallSpan::begin(from_ref(&delivery), traced);
             let ended = catch_unwind(AssertUnwindSafe(|| {
                 run.call_blocking(|| trace.call(|| unless_done((self.0)(delivery).into_outcome())))
             }));
@@ -100,7 +100,7 @@ where
 {
     fn handle(&self, run: &mut WorkerRun) {
         if let Some(batch) = run.batch() {
-            let trace = ProcessSpan::begin(batch.as_slice(), traced);
+            let trace = CallSpan::begin(batch.as_slice(), traced);
             let ended = catch_unwind(AssertUnwindSafe(|| {
                 run.call_blocking(|| trace.call(|| (self.0)(batch).into_outcomes()))
             }));
@@ -131,7 +131,7 @@ pub(crate) async fn call_async<F>(
 ) where
     F: Future<Output: IntoOutcome + 'static>,
 {
-    let trace = ProcessSpan::begin(from_ref(&delivery), traced);
+    let trace = CallSpan::begin(from_ref(&delivery), traced);
     let (processor, message) = (run.processor(), run.current());
     // The handler can panic before it returns a future, so it is called inside the async block.
     let call = async {
@@ -141,7 +141,10 @@ pub(crate) async fn call_async<F>(
             Err(interruption) => Some(interruption),
         }
     };
-    let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
+    let ended = {
+        let call = pin!(call);
+        AssertUnwindSafe(trace.wait(call)).catch_unwind().await
+    };
     end_call(run, trace, ended);
 }
 
@@ -178,7 +181,7 @@ where
 {
     async fn handle(&self, run: &mut WorkerRun) {
         if let Some(batch) = run.batch() {
-            let trace = ProcessSpan::begin(batch.as_slice(), traced);
+            let trace = CallSpan::begin(batch.as_slice(), traced);
             let (processor, message) = (run.processor(), run.current());
             let call = async {
                 let call = pin!((self.0)(batch));
@@ -187,7 +190,10 @@ where
                     Err(interruption) => Outcomes::Same(interruption.0, interruption.1),
                 }
             };
-            let ended = AssertUnwindSafe(trace.wait(call)).catch_unwind().await;
+            let ended = {
+                let call = pin!(call);
+                AssertUnwindSafe(trace.wait(call)).catch_unwind().await
+            };
             trace.end(|| failure(&ended, Outcomes::worst));
             run.end_batch(ended);
         }

@@ -11,7 +11,7 @@ use tokio::sync::oneshot;
 use crate::{
     message::Receipt,
     producer::status::{Counters, SendError, SendOutcome},
-    trace::SendSpan,
+    trace::{SendFailure, SendSpan},
     util::panic::panic_message,
 };
 
@@ -93,7 +93,7 @@ impl<R: Respond> Caller<R> {
     fn acknowledge(self, receipt: Receipt, counters: &Counters) {
         let (Self { reply, mut trace }, result) = (self, Ok(receipt));
         catching_panics(counters, || {
-            trace.end(&result, |_| false);
+            trace.end(&result, |_| SendFailure::default());
             reply.respond(result);
         });
     }
@@ -110,7 +110,10 @@ impl Caller {
         }
         let result = Err(error);
         catching_panics(counters, || {
-            self.trace.end(&result, |error| error.outcome() == SendOutcome::Unknown);
+            self.trace.end(&result, |error| SendFailure {
+                cluster: error.cluster().map(AsRef::as_ref),
+                is_unknown: error.outcome() == SendOutcome::Unknown,
+            });
         });
         if let Err(error) = result {
             self.reply.fail(error, counters);

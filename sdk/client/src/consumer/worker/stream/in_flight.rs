@@ -30,7 +30,7 @@ use crate::{
             worker_status::ActiveCall,
         },
     },
-    trace::ProcessSpan,
+    trace::CallSpan,
 };
 
 /// The application acknowledges in any order, so outputs could not keep that of their inputs.
@@ -43,7 +43,7 @@ pub(super) struct InFlight {
     /// `None` once the application has dropped the delivery.
     guard: Option<RunGuard>,
     pub(super) since: Instant,
-    trace: ProcessSpan,
+    trace: CallSpan,
     keys: Vec<KeyGuard>,
 }
 
@@ -122,7 +122,7 @@ impl InFlight {
         if message.slice.first().attempt() > 1 {
             message.pool.processor.stats.retries.increment();
         }
-        let trace = ProcessSpan::begin(from_ref(&message.slice.first().delivery()), traced);
+        let trace = CallSpan::begin(from_ref(&message.slice.first().delivery()), traced);
         Some(Self { message, guard: Some(guard), since: now(), trace, keys })
     }
 
