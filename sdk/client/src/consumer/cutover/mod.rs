@@ -20,6 +20,7 @@ mod client;
 mod drain_lag;
 mod driver;
 mod early_connections;
+mod gap_check;
 mod locate;
 mod position_lookup;
 mod probe;
