@@ -76,7 +76,8 @@ impl Subscription {
         }));
     }
 
-    /// Waits for the first assignment, of every topic if the group has several.
+    /// Waits for the first assignment, of every topic if the group has several. With
+    /// [`ready_when_caught_up`](crate::Subscriber::ready_when_caught_up), it also waits for that.
     ///
     /// A member beyond the number of partitions gets none until another member leaves, and an unreachable cluster is
     /// retried forever, so consider a timeout.
@@ -87,19 +88,56 @@ impl Subscription {
     /// Fails if the client cannot be created with the current settings, if it shares no assignor with the group's
     /// members, or if the subscription has ended.
     pub async fn ready(&self) -> Result<(), NotReady> {
-        try_join_all(self.control.own().iter().map(|context| self.topic_ready(context))).await.map(drop)
+        let topics = self.control.own().iter();
+        try_join_all(topics.map(|context| self.topic_reaches(context, context.caught_up.required())))
+            .await
+            .map(drop)
     }
 
-    async fn topic_ready(&self, context: &SubscriptionContext) -> Result<(), NotReady> {
+    /// Waits until the subscription has handled every message that its partitions had at this call, including
+    /// those on the clusters that the topic has left. The partitions of a group's member are those that it is
+    /// assigned, so read a whole table [standalone](crate::Zms::standalone) or by broadcast.
+    ///
+    /// A message counts once it is done, skipped, or stored in the retry or dead-letter topic. The call opens a
+    /// connection to ask the brokers for their end offsets. It waits for a transaction that is open at that time,
+    /// for an unreachable cluster, and for the end of a failover, so consider a timeout.
+    ///
+    /// This method is cancel safe.
+    ///
+    /// # Errors
+    /// See [`ready`](Self::ready).
+    pub async fn caught_up(&self) -> Result<(), NotReady> {
+        let topics = self.control.own().iter().map(|context| {
+            let request = context.caught_up.request();
+            context.shared.wakeup.notify();
+            self.topic_reaches(context, request)
+        });
+        try_join_all(topics).await.map(drop)
+    }
+
+    /// Waits for the topic's first assignment, and then until a request to catch up is answered.
+    async fn topic_reaches(&self, context: &SubscriptionContext, request: u64) -> Result<(), NotReady> {
+        self.topic_joined(context).await?;
+        tokio::select! {
+            biased;
+            () = context.caught_up.answered(request) => Ok(()),
+            () = context.stopping() => Err(self.not_running()),
+        }
+    }
+
+    fn not_running(&self) -> NotReady {
+        self.control
+            .fault()
+            .map_or_else(|| NotReady::Closed { group: self.control.group().clone() }, NotReady::Failed)
+    }
+
+    async fn topic_joined(&self, context: &SubscriptionContext) -> Result<(), NotReady> {
         let group = || context.group.clone();
         let mut phase = context.phase.subscribe();
         let settled = phase.wait_for(|phase| !matches!(phase, Phase::Opening | Phase::Joining)).await;
         match settled.as_deref() {
             Ok(Phase::Refused(reason)) => Err(NotReady::Refused { group: group(), reason: reason.clone() }),
-            Ok(Phase::Closed(_)) | Err(_) => Err(match self.control.fault() {
-                Some(fault) => NotReady::Failed(fault),
-                None => NotReady::Closed { group: group() },
-            }),
+            Ok(Phase::Closed(_)) | Err(_) => Err(self.not_running()),
             Ok(_) => Ok(()),
         }
     }

@@ -89,7 +89,7 @@ connect = 'zk1'
         "8: consumer.linger: unknown setting; valid settings are topics, workers, ordering, work_stealing, stuck_after, max_buffered_messages, \
          max_buffered_bytes, max_ahead, commit_interval, drain_limit, switch_limit, unreachable_limit, attempts, \
          backoff, max_backoff, exhausted, dead_letter_topic, retry_topic, delay, rate_limit, rate_burst, \
-         publish_errors, properties; \
+         publish_errors, ready_when_caught_up, properties; \
          Kafka client properties such as fetch.min.bytes belong in [consumer.properties]"
             .to_owned(),
         "10: zookeper.connect: unknown setting; did you mean zookeeper.connect?".to_owned(),

@@ -14,7 +14,8 @@ use zms_core::{
 };
 
 use super::{
-    health_monitor::HealthMonitor, migration_status::MigrationStatus, seek_queue::SeekQueue, stop::StopSignal,
+    caught_up::CaughtUpRequests, health_monitor::HealthMonitor, migration_status::MigrationStatus,
+    seek_queue::SeekQueue, stop::StopSignal,
 };
 use crate::{
     consumer::{
@@ -36,6 +37,7 @@ pub(crate) struct SubscriptionContext {
     /// Shared by the subscription's topics.
     pub(crate) stop: Arc<StopSignal>,
     pub(crate) seeks: SeekQueue,
+    pub(crate) caught_up: CaughtUpRequests,
     pub(crate) health_monitor: HealthMonitor,
     /// The fault that ended the subscription.
     pub(crate) fault: OnceLock<Fault>,
@@ -120,6 +122,7 @@ impl SubscriptionContext {
             sizer,
             stop: Arc::default(),
             seeks: SeekQueue::default(),
+            caught_up: CaughtUpRequests::default(),
             health_monitor: HealthMonitor::default(),
             fault: OnceLock::new(),
             phase: watch::Sender::new(Phase::Opening),

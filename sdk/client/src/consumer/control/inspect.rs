@@ -115,7 +115,9 @@ pub(crate) fn health(context: &SubscriptionContext) -> Health {
     .chain(unused_links)
     .collect();
     causes.extend(assigned.map_or_default(|assigned| standstills(&assigned, &causes)));
-    match (has_run, causes.is_empty()) {
+    let is_catching_up = context.caught_up.delays_readiness();
+    causes.extend(is_catching_up.then_some(Cause::CatchingUp));
+    match (has_run && !is_catching_up, causes.is_empty()) {
         (false, _) => Health::Starting { causes },
         (true, true) => Health::Healthy,
         (true, false) => Health::Degraded { causes },

@@ -1,5 +1,6 @@
 //! State that the `Subscription` handle and the poll loop share: stop and seek requests, health and inspection.
 
+pub(crate) mod caught_up;
 pub(crate) mod combine;
 pub(crate) mod context;
 pub(crate) mod failure_topics;

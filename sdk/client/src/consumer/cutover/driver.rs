@@ -30,6 +30,7 @@ use super::{
     drain_lag::DrainLagMonitor,
     early_connections::EarlyConnections,
     locate::history_of,
+    log_end_wait::LogEndWait,
     probe::GroupOffsetsProbe,
     replay::Replays,
     route_feed::RouteFeed,
@@ -91,6 +92,7 @@ pub(crate) struct CutoverDriver {
     probes: Vec<GroupOffsetsProbe>,
     early_connections: EarlyConnections,
     drain_lag: DrainLagMonitor,
+    pub(super) log_end_wait: Option<LogEndWait>,
     /// `None` if the routes do not come from a registry.
     registration: Option<RegistrationHandle>,
     /// Signals the end of the write in flight.
@@ -119,6 +121,7 @@ impl CutoverDriver {
             probes: Vec::new(),
             early_connections: EarlyConnections::default(),
             drain_lag: DrainLagMonitor::default(),
+            log_end_wait: None,
             registration,
             write: None,
         };
@@ -150,6 +153,7 @@ impl CutoverDriver {
             primary = self.perform_effects(primary);
             self.replays.poll(&self.client, &mut primary);
             self.note_stay(&mut primary);
+            self.await_log_ends(&mut primary);
             workers.check(&self.client.context, &self.client.options);
             let due = self.client.next_poll(&primary);
             sleeper.sleep_until(due).await;
@@ -290,7 +294,7 @@ impl CutoverDriver {
         }
     }
 
-    fn secondary_partitions(&self) -> Option<Arc<AssignedPartitions>> {
+    pub(super) fn secondary_partitions(&self) -> Option<Arc<AssignedPartitions>> {
         self.secondary.as_ref()?.context.view().assigned.clone()
     }
 

@@ -10,6 +10,7 @@
 //!   `position_lookup` reads.
 //! - `catch_up` reads the former stays from there on, before the machine runs.
 //! - `replay` reads them again for a seek.
+//! - `log_end_wait` finds out when the reader has caught up with the newest log.
 //! - `probe` reads the group's offsets in the background, on connections that `early_connections` opens
 //!   before a cutover.
 //!
@@ -22,6 +23,7 @@ mod driver;
 mod early_connections;
 mod gap_check;
 mod locate;
+mod log_end_wait;
 mod position_lookup;
 mod probe;
 mod replay;

@@ -190,6 +190,10 @@ const KEYS: &[Key<Options>] = &[
         ..options
     }),
     Key::flag("publish_errors", |options, publishes_errors| Options { publishes_errors, ..options }),
+    Key::flag("ready_when_caught_up", |options, is_ready_when_caught_up| Options {
+        is_ready_when_caught_up,
+        ..options
+    }),
 ];
 
 fn to_usize(number: u64) -> usize {

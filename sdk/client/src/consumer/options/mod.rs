@@ -77,6 +77,7 @@ pub(crate) struct Options {
     pub(crate) work_stealing: bool,
     pub(crate) stuck_after: Duration,
     pub(crate) publishes_errors: bool,
+    pub(crate) is_ready_when_caught_up: bool,
     pub(crate) timeout: Option<Duration>,
     pub(crate) batch_wait: Duration,
     pub(crate) delay: Duration,
@@ -130,6 +131,7 @@ impl fmt::Debug for Options {
             .field("work_stealing", &self.work_stealing)
             .field("stuck_after", &self.stuck_after)
             .field("publishes_errors", &self.publishes_errors)
+            .field("is_ready_when_caught_up", &self.is_ready_when_caught_up)
             .field("timeout", &self.timeout)
             .field("batch_wait", &self.batch_wait)
             .field("delay", &self.delay)
@@ -159,6 +161,7 @@ impl Default for Options {
             work_stealing: false,
             stuck_after: Duration::from_secs(60),
             publishes_errors: false,
+            is_ready_when_caught_up: false,
             timeout: None,
             batch_wait: Duration::ZERO,
             delay: Duration::ZERO,

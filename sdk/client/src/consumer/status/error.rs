@@ -53,7 +53,8 @@ pub enum SubscribeError {
 
 crate::util::error::debug_as_display!(SubscribeError);
 
-/// Error from [`Subscription::ready`](crate::Subscription::ready).
+/// Error from [`Subscription::ready`](crate::Subscription::ready) and
+/// [`caught_up`](crate::Subscription::caught_up).
 #[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum NotReady {

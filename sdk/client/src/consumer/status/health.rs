@@ -15,7 +15,8 @@ use crate::util::serialize;
 #[serde(tag = "status", rename_all = "camelCase", rename_all_fields = "camelCase")]
 #[non_exhaustive]
 pub enum Health {
-    /// The subscription has not received its first assignment.
+    /// The subscription has not received its first assignment, or has yet to
+    /// [catch up](crate::Subscriber::ready_when_caught_up).
     Starting {
         /// Any problems that delay it, such as an unreachable cluster.
         causes: Vec<Cause>,
@@ -73,6 +74,9 @@ pub enum Cause {
         /// of the retry topic instead.
         partitions: Vec<i32>,
     },
+    /// The subscription is [ready only once it has caught up](crate::Subscriber::ready_when_caught_up), and has
+    /// not yet.
+    CatchingUp,
     /// The dead-letter topic is not registered, so a message that fails would block. Or the group's entry has
     /// named another one since the subscription started.
     DeadLetterTopic {

@@ -202,6 +202,7 @@ fn describe(cause: &Cause, context: &SubscriptionContext) -> Vec<MemberProblem> 
         | Cause::Settings { reason }
         | Cause::StaleRoute { reason }
         | Cause::RetryTopic { reason } => (&[], reason),
+        Cause::CatchingUp => (&[], "the member is not ready before it has handled its backlog"),
         Cause::Joining { .. } => (&[], "the member has no assignment"),
         Cause::RegistryAway { .. } => (&[], "the member has lost its connection to the registry"),
         Cause::Stalled { .. } => (&[], "the poll loop is blocked in the client"),

@@ -175,6 +175,15 @@ impl Subscriber {
         self
     }
 
+    /// Makes the subscription ready only once it has [caught up](Subscription::caught_up) for the first time. That
+    /// applies to [`Subscription::ready`] and to the health. Default: `false`, or
+    /// `ZMS_CONSUMER_READY_WHEN_CAUGHT_UP`.
+    #[must_use]
+    pub fn ready_when_caught_up(mut self, enabled: bool) -> Self {
+        self.options.is_ready_when_caught_up = enabled;
+        self
+    }
+
     /// Limits one attempt to `timeout`. Default: no limit.
     ///
     /// An async handler's future is then dropped, and the attempt counts as failed; for a batch, that of each message.

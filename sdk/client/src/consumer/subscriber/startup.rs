@@ -76,6 +76,9 @@ pub(super) fn start(
         loops.push(prepared);
     }
     let control = SubscriptionControl(loops.iter().map(|it| Arc::clone(&it.close_guard.context)).collect());
+    if options.is_ready_when_caught_up {
+        control.own().iter().for_each(|context| context.caught_up.require());
+    }
     loops[0].claim.started(control.clone());
     for prepared in loops {
         prepared.spawn()?;

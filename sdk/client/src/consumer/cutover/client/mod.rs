@@ -136,6 +136,13 @@ impl ClientState {
         }
     }
 
+    pub(super) fn shared_assigned(&self) -> Option<Arc<AssignedPartitions>> {
+        match self {
+            Self::Connecting(_) => None,
+            Self::Connected(connected) => Some(Arc::clone(&connected.member.assigned)),
+        }
+    }
+
     pub(super) fn assigned(&self) -> Option<&AssignedPartitions> {
         match self {
             Self::Connecting(_) => None,
