@@ -79,6 +79,9 @@ impl AssignmentCheck {
             self.suspicion = None;
             self.timer.reset(now + jittered(SETTLE_TIME));
         }
+        if let Some(partitions) = client.awaited_locks() {
+            report_locks(assigned, partitions);
+        }
         if !assigned.has_assignment() || !self.timer.is_due(now) {
             return;
         }
@@ -167,6 +170,17 @@ impl AssignmentCheck {
                 .get_or_insert(Cause::Broker { reason, since: SystemTime::now() });
         }
     }
+}
+
+/// Names the partitions whose locks a former member still holds, or ends that report.
+fn report_locks(assigned: &AssignedPartitions, partitions: Vec<i32>) {
+    const REASON: &str = "a former member still holds their locks; those of a crashed one expire after 60 s";
+    let mut problem = assigned.assignment_problem.lock();
+    *problem = (!partitions.is_empty()).then(|| {
+        let since =
+            if let Some(Cause::NoProgress { since, .. }) = *problem { since } else { SystemTime::now() };
+        Cause::NoProgress { partitions, reason: REASON.to_owned(), since }
+    });
 }
 
 /// A service that refreshes its metadata often wants added partitions to be found as soon.

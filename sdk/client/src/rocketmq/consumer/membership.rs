@@ -37,7 +37,7 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
 /// Keeps an unresponsive broker from delaying the renewal of the other brokers' locks.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The wait for a lock after which the member logs it, and counts as joined without its partitions.
+/// The wait for a lock after which the member logs and reports it, and counts as joined without its partitions.
 const SLOW_HANDOVER: Duration = Duration::from_secs(10);
 /// The wait for a lock after which the member reports an error. That of a crashed member has expired by then.
 const STUCK_HANDOVER: Duration = Duration::from_secs(70);
@@ -377,10 +377,11 @@ impl Member {
     fn holds_share(&mut self) -> bool {
         let leases = self.shared.leases.lock();
         let missing = self.share.keys().filter(|it| leases.get(it).is_none_or(|lease| !lease.is_valid()));
-        let partitions: Vec<_> = missing.collect();
+        let partitions: Vec<_> = missing.copied().collect();
         drop(leases);
         if partitions.is_empty() {
             (self.waiting_since, self.is_handover_slow) = (None, false);
+            self.shared.awaited_locks.lock().clear();
             return true;
         }
         let waited = self.waiting_since.get_or_insert_with(Instant::now).elapsed();
@@ -390,6 +391,9 @@ impl Member {
                 ?partitions,
                 "waiting for locks; those of a crashed member expire after 60 s"
             );
+        }
+        if self.is_handover_slow {
+            self.shared.awaited_locks.lock().clone_from(&partitions);
         }
         if waited >= STUCK_HANDOVER {
             let reason = format!(

@@ -283,6 +283,10 @@ impl ConsumerClient for RocketMqConsumer {
         Poll::Ready(Ok(None))
     }
 
+    fn awaited_locks(&self) -> Option<Vec<i32>> {
+        Some(self.shared.awaited_locks.lock().clone())
+    }
+
     fn fetch_obstacle(&self, _: i32) -> Option<FetchObstacle> {
         None
     }

@@ -53,6 +53,8 @@ pub(super) struct Shared {
     pub(super) max_body: usize,
     pub(super) signal: Signal,
     pub(super) leases: Mutex<BTreeMap<i32, Arc<Lease>>>,
+    /// The partitions of a slow handover.
+    pub(super) awaited_locks: Mutex<Vec<i32>>,
     pub(super) commit_order: CommitOrder,
     pub(super) progress: Progress,
     pub(super) logs: Logs,
@@ -88,6 +90,7 @@ impl Shared {
             max_body,
             signal: Signal::default(),
             leases: Mutex::default(),
+            awaited_locks: Mutex::default(),
             commit_order: CommitOrder::default(),
             progress: Progress::default(),
             logs: Logs::default(),
