@@ -112,8 +112,12 @@ type consumer struct {
 
 type encodedHandler func(context.Context, decoder, *names) error
 
-func (c *Client) consume(ctx context.Context, group string, options []ConsumeOption, handle encodedHandler) error {
+func (c *Client) consume(
+	ctx context.Context, group string, options []ConsumeOption, handle encodedHandler,
+) (err error) {
 	defer runtime.KeepAlive(c)
+	end := c.running.start(group)
+	defer func() { end(err) }()
 	var settings []string
 	for _, option := range options {
 		option(&settings)
@@ -142,6 +146,10 @@ func (c *Client) consume(ctx context.Context, group string, options []ConsumeOpt
 		return C.zms_subscribe(token, c.handle, textSlice(group), slice(encoder{}.texts(settings)), workers, assignments)
 	})
 	if err != nil && err == ctx.Err() {
+		// A shutdown is no failure, but a deadline may hide a misspelt group.
+		if err == context.Canceled {
+			return nil
+		}
 		return fmt.Errorf("zms: the registry had not resolved group %s: %w", group, err)
 	} else if err != nil {
 		return err

@@ -4,6 +4,7 @@ package zms
 import "C"
 
 import (
+	"cmp"
 	"context"
 	"strconv"
 	"sync"
@@ -14,6 +15,59 @@ import (
 type subscriptions struct {
 	lock    sync.Mutex
 	byGroup map[string]*C.ZmsSubscription
+	// ended has the result of each group whose last consumer has ended, or has failed to start.
+	ended map[string]error
+	// changed is closed at the next change of the maps. It is nil while nothing waits.
+	changed chan struct{}
+}
+
+// start returns the function that records the result of a new consumer.
+func (s *subscriptions) start(group string) (end func(error)) {
+	s.lock.Lock()
+	defer s.lock.Unlock()
+	delete(s.ended, group)
+	return func(err error) {
+		s.lock.Lock()
+		defer s.lock.Unlock()
+		if s.ended == nil {
+			s.ended = map[string]error{}
+		}
+		s.ended[group] = cmp.Or(err, notConsuming(group))
+		s.notify()
+	}
+}
+
+func (s *subscriptions) notify() {
+	if s.changed != nil {
+		close(s.changed)
+		s.changed = nil
+	}
+}
+
+// await waits until the group has a consumer, or its last one has ended.
+func (s *subscriptions) await(ctx context.Context, group string) error {
+	for {
+		s.lock.Lock()
+		if s.changed == nil {
+			s.changed = make(chan struct{})
+		}
+		isRunning, ended, changed := s.byGroup[group] != nil, s.ended[group], s.changed
+		s.lock.Unlock()
+		if isRunning {
+			return nil
+		} else if ended != nil {
+			return ended
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func notConsuming(group string) error {
+	return &failure{"subscription", "this client does not consume with group " + group, []error{ErrSubscription}}
 }
 
 // add returns the function that removes and frees the subscription.
@@ -24,6 +78,7 @@ func (s *subscriptions) add(group string, subscription *C.ZmsSubscription) (free
 		s.byGroup = map[string]*C.ZmsSubscription{}
 	}
 	s.byGroup[group] = subscription
+	s.notify()
 	return func() {
 		s.lock.Lock()
 		defer s.lock.Unlock()
@@ -40,7 +95,7 @@ func (s *subscriptions) use(group string, function func(*C.ZmsSubscription)) err
 	defer s.lock.Unlock()
 	subscription := s.byGroup[group]
 	if subscription == nil {
-		return &failure{"subscription", "this client does not consume with group " + group, []error{ErrSubscription}}
+		return notConsuming(group)
 	}
 	function(subscription)
 	return nil
@@ -103,23 +158,45 @@ func (c *Client) Seek(ctx context.Context, group, topic string, partition int32,
 			defer cancel()
 		}
 	}
-	results := make(chan result, 1)
-	var task *C.ZmsTask
-	err := c.running.use(group, func(subscription *C.ZmsSubscription) {
-		token := register(receiver{receive: func(r result) { results <- r }})
-		task = C.zms_subscription_seek(token, subscription, textSlice(topic), C.int32_t(partition), textSlice(string(to)))
+	offset, err := c.running.call(ctx, group, func(token C.uint64_t, subscription *C.ZmsSubscription) *C.ZmsTask {
+		return C.zms_subscription_seek(token, subscription, textSlice(topic), C.int32_t(partition), textSlice(string(to)))
 	})
 	if err != nil {
 		return 0, err
 	}
+	return strconv.ParseInt(offset, 10, 64)
+}
+
+// CaughtUp waits until this client's consumer of a group has handled every message that its partitions had at
+// this call. That includes those on clusters that the topic has left. It first waits for the consumer to start,
+// and returns its error if it has ended.
+func (c *Client) CaughtUp(ctx context.Context, group string) error {
+	if err := c.running.await(ctx, group); err != nil {
+		return err
+	}
+	_, err := c.running.call(ctx, group, func(token C.uint64_t, subscription *C.ZmsSubscription) *C.ZmsTask {
+		return C.zms_subscription_caught_up(token, subscription)
+	})
+	return err
+}
+
+// call runs an operation of the group's subscription, and returns its text.
+func (s *subscriptions) call(
+	ctx context.Context, group string, start func(C.uint64_t, *C.ZmsSubscription) *C.ZmsTask,
+) (string, error) {
+	results := make(chan result, 1)
+	var task *C.ZmsTask
+	err := s.use(group, func(subscription *C.ZmsSubscription) {
+		task = start(register(receiver{receive: func(r result) { results <- r }}), subscription)
+	})
+	if err != nil {
+		return "", err
+	}
 	defer C.zms_task_end(task)
 	select {
 	case r := <-results:
-		if r.err != nil {
-			return 0, r.err
-		}
-		return strconv.ParseInt(r.text, 10, 64)
+		return r.text, r.err
 	case <-ctx.Done():
-		return 0, ctx.Err()
+		return "", ctx.Err()
 	}
 }

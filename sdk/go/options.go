@@ -49,8 +49,8 @@ func consumeOption(namesAndValues ...string) ConsumeOption {
 // ConsumeSetting sets any key of the [consumer] section of zms.toml, or consume_from or instance_id.
 func ConsumeSetting(name, value string) ConsumeOption { return consumeOption(name, value) }
 
-// Topics names the group's topics. A client without a registry needs them. With a registry, they must be those
-// of the group's entry.
+// Topics names the topics to read. A client without a registry needs them. With a registry, the group's entry
+// must have them all.
 func Topics(first string, more ...string) ConsumeOption {
 	return consumeOption("topics", strings.Join(append([]string{first}, more...), ","))
 }
@@ -67,6 +67,10 @@ func Unordered() ConsumeOption { return consumeOption("ordering", "unordered") }
 // Attempts sets the number of handler calls for a message before the retry policy's last step. The default is
 // 5. Without [ThenDeadLetter] or [ThenSkip], that step is to keep retrying.
 func Attempts(count int) ConsumeOption { return consumeOption("attempts", strconv.Itoa(count)) }
+
+// UntilPermanent is the retry policy that suits most services. Only a [Permanent] error makes a dead letter. Any
+// other, such as a database outage, is retried until it ends, 100 ms to 5 s apart.
+func UntilPermanent() ConsumeOption { return consumeOption("until_permanent", "true") }
 
 // Backoff sets the delay after the first failure, which doubles up to limit.
 func Backoff(first, limit time.Duration) ConsumeOption {
@@ -92,6 +96,9 @@ func ViaRetryTopic() ConsumeOption { return consumeOption("retry_topic", "true")
 
 // Broadcast gives this process every message, instead of its share of the group's.
 func Broadcast() ConsumeOption { return consumeOption("broadcast", "true") }
+
+// ReadyWhenCaughtUp keeps [Health.Ready] false until the consumer has [Client.CaughtUp] for the first time.
+func ReadyWhenCaughtUp() ConsumeOption { return consumeOption("ready_when_caught_up", "true") }
 
 // BatchWait lets [Client.ConsumeBatches] wait this long for a batch to fill.
 func BatchWait(wait time.Duration) ConsumeOption { return consumeOption("batch_wait", duration(wait)) }

@@ -2,7 +2,7 @@
 
 use zms_core::metadata::input;
 use zms_sdk::{
-    Subscription,
+    RetryPolicy, Subscription,
     consumer::{ConsumeFrom, SeekTo},
 };
 use zms_sdk_client::consumer::ExternalWorker;
@@ -14,8 +14,9 @@ use crate::{
 };
 
 /// Joins `group`. `settings` are those of the `[consumer]` section, and `batch`, `batch_wait`, `broadcast`,
-/// `consume_from`, `instance_id`, `timeout` and any number of `tag`. Each `callback` names one whose calls go
-/// to `start_call`: `on_assignment` or `start_offsets`.
+/// `consume_from`, `instance_id`, `timeout`, `until_permanent` and any number of `tag`. Each `handler` names a
+/// topic that has its own. Each `callback` names one whose calls go to `start_call`: `on_assignment` or
+/// `start_offsets`.
 ///
 /// # Errors
 /// Fails if a setting is invalid or the group cannot be resolved.
@@ -29,6 +30,7 @@ pub async fn subscribe(
     let mut subscriber = client.zms.subscribe(&group);
     let mut batch = None;
     let mut tags = Vec::new();
+    let mut handled = Vec::new();
     let mut others = Vec::new();
     for (name, value) in settings {
         let invalid =
@@ -58,9 +60,25 @@ pub async fn subscribe(
                     start_call.clone().and_then(|start| assignment::install(subscriber, &value, start));
                 subscriber = installed.ok_or_else(|| invalid("on_assignment or start_offsets"))?;
             }
+            "until_permanent" => {
+                if input::flag(&value).ok_or_else(|| invalid("true or false"))? {
+                    subscriber = subscriber.retry(RetryPolicy::until_permanent());
+                }
+            }
+            "handler" => handled.push(value),
             "tag" => tags.push(value),
             _ => others.push((name, value)),
         }
+    }
+    if !handled.is_empty() {
+        if others.iter().any(|(name, _)| name == "topics") {
+            return Err(Failure::new(
+                FailureKind::Config,
+                "leave out topics, because the handlers name them",
+            ));
+        }
+        handled.sort();
+        subscriber = subscriber.topics(handled);
     }
     if !tags.is_empty() {
         subscriber = subscriber.tags(tags);

@@ -118,6 +118,13 @@ pub unsafe extern "C" fn zms_subscription_seek(
     })
 }
 
+/// Waits until the subscription has handled what its partitions have now.
+#[unsafe(no_mangle)]
+pub extern "C" fn zms_subscription_caught_up(token: u64, subscription: &Subscription) -> *mut Task {
+    let subscription = Arc::clone(&subscription.0);
+    start(token, async move { Ok(subscription.caught_up().await.map(|()| Value::None)?) })
+}
+
 /// Waits until the subscription has ended.
 #[unsafe(no_mangle)]
 pub extern "C" fn zms_subscription_ended(token: u64, subscription: &Subscription) -> *mut Task {
