@@ -10,7 +10,10 @@ import (
 
 // sdk/c/src/encoding.rs describes the format.
 
-const unset = math.MinInt64
+const (
+	unset     = math.MinInt64
+	tagHeader = "TAGS"
+)
 
 type encoder []byte
 
@@ -45,7 +48,7 @@ func (e encoder) message(topic string, m *Message) encoder {
 		partition = int64(*m.Partition)
 	}
 	e = e.text(topic).field(m.Value).field(m.Key).number(partition).time(m.Timestamp).time(m.DeliverAt)
-	e = e.text(m.Tag).text(m.ID)
+	e = e.number(int64(m.DelayLevel)).text(m.Tag).text(m.ID)
 	for _, header := range m.Headers {
 		e = e.text(header.Name).field(header.Value)
 	}
@@ -72,9 +75,9 @@ func (d *decoder) field() []byte {
 }
 
 // delivery decodes one delivery, whose slices share the decoder's memory.
-func (d *decoder) delivery(names *names) (delivery *Delivery, logID string) {
-	logID = names.of(d.field())
-	delivery = &Delivery{
+func (d *decoder) delivery(names *names, call callRef) *Delivery {
+	delivery := &Delivery{
+		LogID:     names.of(d.field()),
 		Cluster:   names.of(d.field()),
 		Topic:     names.of(d.field()),
 		Value:     d.field(),
@@ -84,11 +87,13 @@ func (d *decoder) delivery(names *names) (delivery *Delivery, logID string) {
 		Offset:    d.number(),
 		Timestamp: timeOf(d.number()),
 		Attempt:   int(d.number()),
+		call:      call,
 	}
 	for range d.number() {
 		delivery.Headers = append(delivery.Headers, Header{names.of(d.field()), d.field()})
 	}
-	return delivery, logID
+	delivery.Tag = string(delivery.Header(tagHeader))
+	return delivery
 }
 
 func (d *decoder) change() (change AssignmentChange, logIDs []string, asksForOffsets bool) {

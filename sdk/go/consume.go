@@ -68,9 +68,9 @@ func (c *Client) Consume(ctx context.Context, group string, handler Handler, opt
 	if handler == nil {
 		return errNoHandler
 	}
-	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names *names) error {
-		delivery, logID := encoded.delivery(names)
-		ctx = withLogIDs(ctx, []string{logID})
+	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, w *worker) error {
+		delivery := encoded.delivery(&w.names, w.outbox.ref(0))
+		ctx = withLogIDs(ctx, []string{delivery.LogID})
 		if c.tracer == nil {
 			return handler(ctx, delivery)
 		}
@@ -86,12 +86,12 @@ func (c *Client) ConsumeBatches(
 		return errNoHandler
 	}
 	options = append([]ConsumeOption{consumeOption("batch", strconv.Itoa(limit))}, options...)
-	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, names *names) error {
+	return c.consume(ctx, group, options, func(ctx context.Context, encoded decoder, w *worker) error {
 		var deliveries []*Delivery
 		var logIDs []string
 		for len(encoded) > 0 {
-			delivery, logID := encoded.delivery(names)
-			deliveries, logIDs = append(deliveries, delivery), append(logIDs, logID)
+			delivery := encoded.delivery(&w.names, w.outbox.ref(len(deliveries)))
+			deliveries, logIDs = append(deliveries, delivery), append(logIDs, delivery.LogID)
 		}
 		ctx = withLogIDs(ctx, logIDs)
 		if c.tracer == nil {
@@ -104,13 +104,14 @@ func (c *Client) ConsumeBatches(
 // consumer is the state that the workers of one subscription share.
 type consumer struct {
 	handle encodedHandler
+	tracer Tracer
 	// parent ends after the subscription.
 	parent context.Context
 	// contexts has the context of each running assignment.
 	contexts sync.Map
 }
 
-type encodedHandler func(context.Context, decoder, *names) error
+type encodedHandler func(context.Context, decoder, *worker) error
 
 func (c *Client) consume(
 	ctx context.Context, group string, options []ConsumeOption, handle encodedHandler,
@@ -127,7 +128,7 @@ func (c *Client) consume(
 	// Handlers and callbacks may pause or seek, so they wait until the client knows the subscription.
 	isKnown, markKnown := context.WithCancel(parent)
 	defer markKnown()
-	shared := &consumer{handle: handle, parent: parent}
+	shared := &consumer{handle: handle, tracer: c.tracer, parent: parent}
 	workers := register(receiver{lasting: true, receive: func(r result) {
 		context.AfterFunc(isKnown, func() { startWorker(shared, (*C.ZmsWorker)(r.handle)) })
 	}})

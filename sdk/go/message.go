@@ -24,6 +24,8 @@ type Message struct {
 	Timestamp time.Time
 	// DeliverAt delays the message until that time. It needs RocketMQ 5, and fails on other brokers.
 	DeliverAt time.Time
+	// DelayLevel delays the message by one of RocketMQ's levels, which start at 1. It fails on Kafka.
+	DelayLevel uint8
 }
 
 // Header is a message header. Names may repeat, and a Value may be nil.
@@ -58,6 +60,13 @@ type Delivery struct {
 	Timestamp time.Time
 	// Attempt starts at 1.
 	Attempt int
+	// Tag is the producer's [Message.Tag].
+	Tag string
+	// LogID names this partition of this copy of the topic. Store offsets under it, for [StartOffsets].
+	LogID string
+
+	call    callRef
+	outputs []Output
 }
 
 // Header returns the value of the last header with this name, or nil.

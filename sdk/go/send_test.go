@@ -38,12 +38,12 @@ func TestEveryFieldArrives(t *testing.T) {
 
 	seen, _ := d.consume("billing", nil)
 	got := seen.atLeast(2)
-	added := []zms.Header{{Name: "TAGS", Value: []byte("t")}, {Name: "__zms.id", Value: []byte("id")}}
+	added := []zms.Header{{Name: "TAGS", Value: []byte("t")}}
 	want := &zms.Delivery{
 		Key: []byte("k"), Headers: append(headers, added...), ID: "id",
-		Cluster: "a", Topic: "orders", Partition: 2, Timestamp: sent, Attempt: 1,
+		Cluster: "a", Topic: "orders", Partition: 2, Timestamp: sent, Attempt: 1, Tag: "t", LogID: got[0].LogID,
 	}
-	if !reflect.DeepEqual(got[0], want) || got[0].Header("h") == nil || len(got[0].Header("h")) != 0 {
+	if !reflect.DeepEqual(exported(got[0]), exported(want)) || want.LogID == "" || got[0].Header("h") == nil || len(got[0].Header("h")) != 0 {
 		t.Errorf("got %+v, want %+v", got[0], want)
 	}
 	if got[1].Value == nil || got[1].Key != nil {
@@ -137,4 +137,13 @@ func TestErrorsSayWhetherTheMessageMayBeStored(t *testing.T) {
 
 	d.must(d.client.Close())
 	matches(t, send(d.ctx, "orders", zms.Message{}), zms.ErrNotSent, zms.ErrClosed)
+}
+
+func exported(delivery *zms.Delivery) (fields []any) {
+	for field, value := range reflect.ValueOf(*delivery).Fields() {
+		if field.IsExported() {
+			fields = append(fields, value.Interface())
+		}
+	}
+	return fields
 }

@@ -40,13 +40,14 @@ type worker struct {
 	token  C.uint64_t
 	woken  chan struct{}
 	names  names
+	outbox *outbox
 	// ctx is the context of the last call, and assignment is the number of its assignment.
 	ctx        context.Context
 	assignment C.uint64_t
 }
 
 func startWorker(shared *consumer, native *C.ZmsWorker) {
-	w := &worker{consumer: shared, native: native, woken: make(chan struct{}, 1)}
+	w := &worker{consumer: shared, native: native, outbox: &outbox{tracer: shared.tracer}, woken: make(chan struct{}, 1)}
 	w.token = register(receiver{lasting: true, receive: func(result) {
 		select {
 		case w.woken <- struct{}{}:
@@ -69,7 +70,7 @@ func (w *worker) run(last outcome) {
 	}()
 	for !hasEnded {
 		reason, delay := textSlice(last.reason), milliseconds(last.delay)
-		step := C.zms_worker_next(w.token, w.native, C.ZmsEnding(last.ending), reason, delay)
+		step := C.zms_worker_next(w.token, w.native, C.ZmsEnding(last.ending), reason, delay, slice(w.outbox.endCall()))
 		last = outcome{}
 		switch {
 		case bool(step.has_ended):
@@ -99,7 +100,7 @@ func (w *worker) call(step C.ZmsStep) error {
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(step.timeout_ms)*time.Millisecond)
 		defer cancel()
 	}
-	if err := w.handle(ctx, bytes.Clone(borrow(step.deliveries)), &w.names); err != nil {
+	if err := w.handle(ctx, bytes.Clone(borrow(step.deliveries)), w); err != nil {
 		return err
 	}
 	// A handler that has stopped halfway because its context has ended may return nil too.

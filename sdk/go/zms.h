@@ -67,7 +67,11 @@ typedef struct {
 
 ZmsTask *zms_connect(uint64_t token, ZmsSlice file, ZmsSlice settings, const ZmsSandbox *sandbox);
 
-ZmsAdmission *zms_send(uint64_t token, const ZmsClient *client, ZmsQueue queue, ZmsSlice message);
+ZmsAdmission *zms_send(uint64_t token,
+                       const ZmsClient *client,
+                       ZmsQueue queue,
+                       ZmsSlice message,
+                       bool awaits_route);
 
 ZmsTask *zms_admit(uint64_t token, ZmsAdmission *admission);
 
@@ -76,6 +80,8 @@ ZmsTask *zms_flush(uint64_t token, const ZmsClient *client);
 ZmsTask *zms_health(uint64_t token, const ZmsClient *client);
 
 ZmsTask *zms_metrics(uint64_t token);
+
+ZmsSlice zms_messaging_system(ZmsSlice cluster);
 
 ZmsTask *zms_close(uint64_t token, const ZmsClient *client, uint64_t timeout_ms);
 
@@ -126,6 +132,8 @@ ZmsTask *zms_subscription_seek(uint64_t token,
                                int32_t partition,
                                ZmsSlice to);
 
+ZmsTask *zms_subscription_caught_up(uint64_t token, const ZmsSubscription *subscription);
+
 ZmsTask *zms_subscription_ended(uint64_t token, const ZmsSubscription *subscription);
 
 ZmsTask *zms_subscription_shutdown(uint64_t token, const ZmsSubscription *subscription, uint64_t timeout_ms);
@@ -136,7 +144,8 @@ ZmsStep zms_worker_next(uint64_t token,
                         ZmsWorker *worker,
                         ZmsEnding ending,
                         ZmsSlice reason,
-                        uint64_t delay_ms);
+                        uint64_t delay_ms,
+                        ZmsSlice outputs);
 
 ZmsTask *zms_worker_await_stop(uint64_t token, const ZmsWorker *worker);
 

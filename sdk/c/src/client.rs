@@ -3,6 +3,7 @@
 use std::{ptr, sync::Arc, time::Duration};
 
 use zms_bindings::{ConnectOptions, render_metrics};
+use zms_sdk_client::trace::messaging_system;
 
 use crate::{
     encoding::{self, Slice},
@@ -91,6 +92,13 @@ pub extern "C" fn zms_health(token: u64, client: &Client) -> *mut Task {
 #[unsafe(no_mangle)]
 pub extern "C" fn zms_metrics(token: u64) -> *mut Task {
     start(token, async { Ok(Value::Text(render_metrics()?.into())) })
+}
+
+/// Returns OpenTelemetry's name for the brokers of a cluster, or nothing if they are unknown.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn zms_messaging_system(cluster: Slice) -> Slice {
+    // SAFETY: by contract.
+    Slice::of(messaging_system(&unsafe { cluster.text() }).unwrap_or_default().as_bytes())
 }
 
 /// Closes the client.

@@ -85,6 +85,8 @@ pub(crate) fn message(mut buffer: &[u8]) -> Result<(&str, Message), Failure> {
     let deliver_at =
         deliver_at_ms.map(|ms| SystemTime::UNIX_EPOCH + Duration::from_millis(ms.try_into().unwrap_or(0)));
     message = deliver_at.into_iter().fold(message, Message::deliver_at);
+    let delay_level = u8::try_from(buffer.get_i64_le()).ok().filter(|level| *level > 0);
+    message = delay_level.into_iter().fold(message, Message::delay_level);
     let tag = text_field(&mut buffer, "the tag")?;
     let id = text_field(&mut buffer, "the id")?;
     while buffer.has_remaining() {
@@ -96,6 +98,16 @@ pub(crate) fn message(mut buffer: &[u8]) -> Result<(&str, Message), Failure> {
     }
     message = if tag.is_empty() { message } else { message.tag(tag) };
     Ok((topic, if id.is_empty() { message } else { message.id(id) }))
+}
+
+/// Decodes the outputs of a call, each as the index of its delivery and a field with a message, and sends them.
+pub(crate) fn send_outputs(mut buffer: &[u8], deliveries: &[Delivery]) -> Result<(), Failure> {
+    while buffer.has_remaining() {
+        let index = usize::try_from(buffer.get_i64_le()).expect("the module counts from 0");
+        let (topic, message) = message(field(&mut buffer).unwrap_or_default())?;
+        deliveries[index].send(topic, message);
+    }
+    Ok(())
 }
 
 pub(crate) fn put_field(buffer: &mut Vec<u8>, field: Option<&[u8]>) {

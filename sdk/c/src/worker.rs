@@ -10,7 +10,7 @@ use zms_sdk::{Delivery, Outcome};
 use zms_sdk_client::consumer::{ExternalWorker, Work};
 
 use crate::{
-    encoding::{Slice, put_delivery},
+    encoding::{Slice, put_delivery, send_outputs},
     events::{Queue, Task, Value, start},
 };
 
@@ -22,14 +22,14 @@ const MAX_KEPT_BYTES: usize = 64 << 10;
 pub struct Worker {
     inner: ExternalWorker,
     waker: Option<Waker>,
-    /// The first message of the current call.
-    first: Option<Delivery>,
+    /// The messages of the current call.
+    current: Vec<Delivery>,
     encoded: Vec<u8>,
 }
 
 impl Worker {
     pub(crate) fn new(inner: ExternalWorker) -> Self {
-        Self { inner, waker: None, first: None, encoded: Vec::new() }
+        Self { inner, waker: None, current: Vec::new(), encoded: Vec::new() }
     }
 }
 
@@ -82,11 +82,16 @@ pub unsafe extern "C" fn zms_worker_next(
     ending: Ending,
     reason: Slice,
     delay_ms: u64,
+    outputs: Slice,
 ) -> Step {
     // SAFETY: by contract.
     let reason = || unsafe { reason.text() };
     let result = match ending {
-        Ending::Done => (Outcome::Done, None),
+        // SAFETY: by contract.
+        Ending::Done => match send_outputs(unsafe { outputs.bytes() }, &worker.current) {
+            Ok(()) => (Outcome::Done, None),
+            Err(failure) => (Outcome::Permanent(failure.message), None),
+        },
         Ending::Retry => (Outcome::Retry, Some(reason())),
         Ending::RetryAfter => (Outcome::RetryAfter(Duration::from_millis(delay_ms)), Some(reason())),
         Ending::Permanent => (Outcome::Permanent(reason()), None),
@@ -94,29 +99,24 @@ pub unsafe extern "C" fn zms_worker_next(
     };
     if !matches!(ending, Ending::Done) {
         // The stop may have caused the failure. The SDK ignores the result once the signal was seen.
-        worker.first.as_ref().map(Delivery::is_cancelled);
+        worker.current.first().map(Delivery::is_cancelled);
     }
-    worker.first = None;
+    worker.current.clear();
     worker.encoded.clear();
     worker.encoded.shrink_to(MAX_KEPT_BYTES);
     let waker = worker.waker.get_or_insert_with(|| Arc::new(TokenWaker(token)).into());
     let idle = Step { deliveries: Slice::EMPTY, assignment: 0, wait_us: -1, timeout_ms: 0, has_ended: false };
-    worker.first = match worker.inner.next(result, waker) {
-        Work::One(delivery) => {
-            put_delivery(&mut worker.encoded, &delivery);
-            Some(delivery)
-        }
-        Work::Batch(batch) => {
-            batch.iter().for_each(|delivery| put_delivery(&mut worker.encoded, delivery));
-            batch.into_iter().next()
-        }
+    match worker.inner.next(result, waker) {
+        Work::One(delivery) => worker.current.push(delivery),
+        Work::Batch(batch) => worker.current.extend(batch),
         Work::Wait(until) => {
             let wait = until.map(|until| until.saturating_duration_since(Instant::now()).as_micros());
             return Step { wait_us: wait.and_then(|wait| wait.try_into().ok()).unwrap_or(-1), ..idle };
         }
         Work::End => return Step { has_ended: true, ..idle },
-    };
-    let assignment = worker.first.as_ref().map_or(0, Delivery::assignment_id);
+    }
+    worker.current.iter().for_each(|delivery| put_delivery(&mut worker.encoded, delivery));
+    let assignment = worker.current.first().map_or(0, Delivery::assignment_id);
     let timeout_ms = worker.inner.timeout().and_then(|it| it.as_millis().try_into().ok()).unwrap_or(0);
     Step { deliveries: Slice::of(&worker.encoded), assignment, timeout_ms, ..idle }
 }
@@ -124,13 +124,13 @@ pub unsafe extern "C" fn zms_worker_next(
 /// Waits until the assignment of the current call has ended.
 #[unsafe(no_mangle)]
 pub extern "C" fn zms_worker_await_stop(token: u64, worker: &Worker) -> *mut Task {
-    watch(token, worker.first.as_ref().map(Delivery::assignment_ended))
+    watch(token, worker.current.first().map(Delivery::assignment_ended))
 }
 
 /// Waits until the time for the handlers of that assignment is nearly over.
 #[unsafe(no_mangle)]
 pub extern "C" fn zms_worker_await_expiry(token: u64, worker: &Worker) -> *mut Task {
-    watch(token, worker.first.as_ref().map(Delivery::assignment_expired))
+    watch(token, worker.current.first().map(Delivery::assignment_expired))
 }
 
 fn watch(token: u64, signal: Option<impl Future<Output = ()> + Send + 'static>) -> *mut Task {

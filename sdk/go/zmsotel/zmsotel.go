@@ -46,6 +46,15 @@ func (t tracer) StartSend(ctx context.Context, topic string, message *zms.Messag
 	}
 }
 
+// ContinueTrace makes an output a child of the context's span, if there is one.
+func (tracer) ContinueTrace(ctx context.Context, message *zms.Message) {
+	if trace.SpanContextFromContext(ctx).IsValid() {
+		isTrace := func(header zms.Header) bool { return slices.Contains(w3c.Fields(), header.Name) }
+		message.Headers = slices.DeleteFunc(message.Headers, isTrace)
+		w3c.Inject(ctx, (*headers)(&message.Headers))
+	}
+}
+
 // StartProcess continues the trace of a single message. A batch starts a new trace, with a link to that of
 // each message.
 func (t tracer) StartProcess(ctx context.Context, deliveries []*zms.Delivery) (context.Context, func(error)) {
@@ -82,7 +91,6 @@ func senderOf(delivery *zms.Delivery) trace.SpanContext {
 
 func operation(name, topic string) trace.SpanStartOption {
 	return trace.WithAttributes(
-		attribute.String("messaging.system", "kafka"),
 		attribute.String("messaging.operation.name", name),
 		attribute.String("messaging.operation.type", name),
 		attribute.String("messaging.destination.name", topic),
@@ -94,8 +102,17 @@ func place(cluster string, partition int32, offset int64) []attribute.KeyValue {
 		attribute.String("zms.cluster", cluster),
 		attribute.String("messaging.destination.partition.id", strconv.Itoa(int(partition))),
 	}
+	system := zms.MessagingSystem(cluster)
+	if system != "" {
+		attributes = append(attributes, attribute.String("messaging.system", system))
+	}
+	// The conventions have an offset only for Kafka.
+	offsetName := "zms.offset"
+	if system == "kafka" {
+		offsetName = "messaging.kafka.offset"
+	}
 	if offset >= 0 {
-		attributes = append(attributes, attribute.Int64("messaging.kafka.offset", offset))
+		attributes = append(attributes, attribute.Int64(offsetName, offset))
 	}
 	return attributes
 }
