@@ -18,10 +18,11 @@ var encoders = sync.Pool{New: func() any { return new(encoder) }}
 
 // Send sends a message and waits for the broker's acknowledgement.
 //
-// If ctx ends first, the error also matches the context's. The message may then still be stored.
+// If ctx ends first, the error also matches the context's. A message that was still waiting for its topic's
+// route or for the send buffer is withdrawn. Any other may still be stored.
 func (c *Client) Send(ctx context.Context, topic string, message Message) (Receipt, error) {
 	results := make(chan result, 1)
-	c.send(ctx, C.ZmsQueue_Results, topic, &message, into(results))
+	c.send(ctx, C.ZmsQueue_Results, topic, &message, true, into(results))
 	r := await(ctx, results)
 	return r.receipt, r.err
 }
@@ -32,7 +33,7 @@ func (c *Client) Send(ctx context.Context, topic string, message Message) (Recei
 // All callbacks of the process run on one goroutine, so they should not block. They must not call
 // [Client.Flush] or [Client.Close]. If ctx has ended already, SendFunc calls done itself.
 func (c *Client) SendFunc(ctx context.Context, topic string, message Message, done func(Receipt, error)) {
-	c.send(ctx, C.ZmsQueue_Callbacks, topic, &message, done)
+	c.send(ctx, C.ZmsQueue_Callbacks, topic, &message, false, done)
 }
 
 // SendResult is the result of one message of a batch.
@@ -47,7 +48,8 @@ func (c *Client) SendBatch(ctx context.Context, topic string, messages []Message
 	pending := make([]chan result, len(messages))
 	for i := range messages {
 		pending[i] = make(chan result, 1)
-		c.send(ctx, C.ZmsQueue_Results, topic, &messages[i], into(pending[i]))
+		// If each waited for the route, a misspelt topic would cost a timeout for each.
+		c.send(ctx, C.ZmsQueue_Results, topic, &messages[i], i == 0, into(pending[i]))
 	}
 	results := make([]SendResult, len(messages))
 	var failures []error
@@ -76,9 +78,10 @@ func (c *Client) Flush(ctx context.Context) error {
 	}
 }
 
-// send returns once the message has its place in the send order, or ctx has ended.
+// send returns once the message has its place in the send order, or ctx has ended. With awaitsRoute, that
+// takes until the topic has a route.
 func (c *Client) send(
-	ctx context.Context, queue C.ZmsQueue, topic string, message *Message, done func(Receipt, error),
+	ctx context.Context, queue C.ZmsQueue, topic string, message *Message, awaitsRoute bool, done func(Receipt, error),
 ) {
 	defer runtime.KeepAlive(c)
 	if c.tracer != nil {
@@ -90,7 +93,7 @@ func (c *Client) send(
 	}
 	buffer := encoders.Get().(*encoder)
 	*buffer = (*buffer)[:0].message(topic, message)
-	admission := C.zms_send(register(receiver{sent: done}), c.handle, queue, slice(*buffer))
+	admission := C.zms_send(register(receiver{sent: done}), c.handle, queue, slice(*buffer), C.bool(awaitsRoute))
 	encoders.Put(buffer)
 	if admission != nil {
 		// A cancelled send reports that in its own result.

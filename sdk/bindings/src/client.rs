@@ -73,7 +73,8 @@ impl Client {
         Ok(Self { zms: builder.connect().await?, sends: Arc::default(), _sandbox: sandbox })
     }
 
-    /// Starts a send, and calls `done` exactly once. `room` is a wait that must succeed first.
+    /// Starts a send, and calls `done` exactly once. `room` is a wait that must succeed first. With
+    /// `awaits_route`, the admission lasts until the topic has a route.
     ///
     /// Returns `None` if the message has its place in the send order. Otherwise the caller must await the
     /// admission before it sends a message that has to follow this one.
@@ -82,6 +83,7 @@ impl Client {
         topic: &str,
         mut message: Message,
         room: Option<BoxFuture<'static, Result<(), Failure>>>,
+        awaits_route: bool,
         done: impl FnOnce(Result<Receipt, Failure>) + Send + 'static,
     ) -> Option<Admission> {
         self.sends.count.fetch_add(1, SeqCst);
@@ -97,7 +99,12 @@ impl Client {
             {
                 return reply.send(Err(failure));
             }
-            zms.send_with(&topic, message, move |result| reply.finish(result)).await;
+            let finish = move |result| reply.finish(result);
+            if awaits_route {
+                zms.send_when_routed(&topic, message, finish).await;
+            } else {
+                zms.send_with(&topic, message, finish).await;
+            }
         });
         (&mut admission).now_or_never().is_none().then_some(admission)
     }

@@ -45,11 +45,12 @@ pub unsafe extern "C" fn zms_send(
     client: &Client,
     queue: Queue,
     message: Slice,
+    awaits_route: bool,
 ) -> *mut Admission {
     let events = queue.events();
     // SAFETY: by contract.
     let admission = match encoding::message(unsafe { message.bytes() }) {
-        Ok((topic, message)) => client.0.send(topic, message, events.room(), move |result| {
+        Ok((topic, message)) => client.0.send(topic, message, events.room(), awaits_route, move |result| {
             events.push((token, result.map(Value::Receipt)));
         }),
         Err(failure) => {

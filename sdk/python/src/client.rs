@@ -67,14 +67,14 @@ impl Client {
         let message = message(value, key, headers)?;
         let admission = if let Ok(pending) = target.cast_exact::<Pending>() {
             let (slot, unread) = (Arc::clone(pending.get().slot(py)?), Arc::clone(&self.1));
-            client.send(topic, message, None, move |result| {
+            client.send(topic, message, None, false, move |result| {
                 slot.complete_send(result.map(Value::Receipt), unread);
             })
         } else if !target.is_callable() {
             return Err(PyTypeError::new_err("the callback must be a function"));
         } else {
             let (queue, function) = (Arc::clone(queue), Arc::new(target.unbind()));
-            client.send(topic, message, queue.room(), move |result| {
+            client.send(topic, message, queue.room(), false, move |result| {
                 queue.push((function, result.map(Value::Receipt)));
             })
         };

@@ -62,6 +62,21 @@ impl Zms {
         }
     }
 
+    /// Like [`send_with`](Self::send_with), but keeps the message until its topic has a route. Dropping the future
+    /// therefore withdraws a send to a topic that does not exist.
+    #[doc(hidden)]
+    pub async fn send_when_routed(
+        &self,
+        topic: &str,
+        message: Message,
+        callback: impl FnOnce(Result<Receipt, SendError>) + Send + 'static,
+    ) {
+        match self.inner.resolver.await_route(topic).await {
+            Ok(()) => self.send_with(topic, message, callback).await,
+            Err(error) => callback(Err(SendError::unresolved(topic, error, message))),
+        }
+    }
+
     /// Copies a small message into the open block of a busy topic, and later calls `respond` with `caller`
     /// and the result. The bindings try this first, because they must allocate the future of `send_with`.
     ///

@@ -127,6 +127,13 @@ impl Resolver {
         Ok(topic)
     }
 
+    /// Waits until the topic has a route. Dropping the future ends the request.
+    pub(crate) async fn await_route(self: &Arc<Self>, topic: &str) -> Result<(), ResolveError> {
+        let TopicRef::Pending(request) = self.resolve(topic, Demand::Awaited)? else { return Ok(()) };
+        let _wait = self.table.shared.counters.waits.route.wait();
+        request.finished().await
+    }
+
     /// Like [`resolve_for`](Self::resolve_for), for a thread outside a runtime.
     pub(crate) fn resolve_blocking(
         self: &Arc<Self>,
