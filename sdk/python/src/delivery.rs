@@ -3,7 +3,7 @@
 use pyo3::{intern, prelude::*, sync::PyOnceLock};
 use zms_bindings::check_process;
 
-use crate::value::OrRaise;
+use crate::{message::output, value::OrRaise};
 
 /// A message for a handler. Each access to `value`, `key` or `headers` makes a copy.
 #[pyclass(frozen, module = "zms._native")]
@@ -83,6 +83,25 @@ impl Delivery {
         self.0.attempt()
     }
 
+    /// Sends a message as an output of this delivery, once the handler has succeeded.
+    #[pyo3(signature = (topic, value, *, key = None, headers = None))]
+    fn send(
+        &self,
+        topic: &str,
+        value: &Bound<'_, PyAny>,
+        key: Option<&Bound<'_, PyAny>>,
+        headers: Option<&Bound<'_, PyAny>>,
+    ) -> PyResult<()> {
+        static TRACED: PyOnceLock<Py<PyAny>> = PyOnceLock::new();
+        let py = value.py();
+        check_process().or_raise(py)?;
+        let traced = TRACED.import(py, "zms._tracing", "traced_output")?.call1((value, key, headers))?;
+        let message =
+            if traced.is_none() { output(value, key, headers) } else { output(&traced, None, None) };
+        self.0.send(topic, message?);
+        Ok(())
+    }
+
     /// Returns whether the subscription is giving the partition up. Once it has returned true, the handler's
     /// result is ignored, and the partition's next owner gets the message.
     fn is_cancelled(&self, py: Python<'_>) -> PyResult<bool> {
@@ -99,4 +118,11 @@ impl Delivery {
             self.0.offset()
         )
     }
+}
+
+/// Returns OpenTelemetry's name for the brokers of a cluster.
+#[pyfunction]
+pub(crate) fn messaging_system(py: Python<'_>, cluster: &str) -> PyResult<Option<&'static str>> {
+    check_process().or_raise(py)?;
+    Ok(zms_sdk_client::trace::messaging_system(cluster))
 }

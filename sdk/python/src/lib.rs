@@ -23,7 +23,7 @@ mod _native {
     #[pymodule_export]
     use crate::{
         client::{Client, check_process, connect, metrics},
-        delivery::Delivery,
+        delivery::{Delivery, messaging_system},
         events::{Events, set_log_level},
         message::check_options,
         pending::{Pending, sleep_with},

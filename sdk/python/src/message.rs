@@ -21,14 +21,27 @@ pub(crate) fn message(
     key: Option<&Object<'_>>,
     headers: Option<&Object<'_>>,
 ) -> PyResult<Message> {
-    let message = if value.is_instance_of::<PyBytes>() || value.is_instance_of::<PyString>() {
+    let is_unchanged = key.is_none() && headers.is_none() && !is_payload(value);
+    let id = if is_unchanged { id_of_delivery(value)? } else { None };
+    Ok(id.into_iter().fold(output(value, key, headers)?, Message::id))
+}
+
+/// Like [`message`], but takes no id over from a delivery, because an output gets its own.
+pub(crate) fn output(
+    value: &Object<'_>,
+    key: Option<&Object<'_>>,
+    headers: Option<&Object<'_>>,
+) -> PyResult<Message> {
+    let message = if is_payload(value) {
         Message::new(bytes(value, "a message's value")?)
     } else {
-        let message = from_object(value)?;
-        let id = if key.is_none() && headers.is_none() { id_of_delivery(value)? } else { None };
-        id.into_iter().fold(message, Message::id)
+        from_object(value)?
     };
     with_key_and_headers(message, key, headers)
+}
+
+fn is_payload(value: &Object<'_>) -> bool {
+    value.is_instance_of::<PyBytes>() || value.is_instance_of::<PyString>()
 }
 
 /// A delivery that is forwarded as it is keeps its id. A `zms.Message` can be changed, so it takes none over.

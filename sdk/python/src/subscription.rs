@@ -21,6 +21,11 @@ impl Subscription {
         Ok(Pending::start(async move { Ok(subscription.ready().await.map(|()| Value::None)?) }))
     }
 
+    fn caught_up(&self, py: Python<'_>) -> PyResult<Pending> {
+        let subscription = Arc::clone(self.0.get().or_raise(py)?);
+        Ok(Pending::start(async move { Ok(subscription.caught_up().await.map(|()| Value::None)?) }))
+    }
+
     fn ended(&self, py: Python<'_>) -> PyResult<Pending> {
         let subscription = Arc::clone(self.0.get().or_raise(py)?);
         Ok(Pending::start(async move { Ok(subscription.ended().await.map(|()| Value::None)?) }))

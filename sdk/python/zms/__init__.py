@@ -23,6 +23,7 @@ from zms._errors import (
     SubscriptionError,
     ZmsError,
 )
+from zms._handlers import typed
 from zms._native import Pending
 from zms._options import ConnectOptions, SubscribeOptions
 from zms._process import metrics
@@ -60,4 +61,5 @@ __all__ = [
     "connect",
     "connect_async",
     "metrics",
+    "typed",
 ]

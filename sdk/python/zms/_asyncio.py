@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable, Generator, Iterable
+from collections.abc import Awaitable, Callable, Generator, Iterable, Mapping
 from functools import partial
 from typing import Any, Self, Unpack
 
@@ -10,7 +10,8 @@ from zms import _native, _process, _tracing
 from zms._callbacks import Callbacks
 from zms._errors import SendError, ShutdownError, logger
 from zms._exit import prepare_process
-from zms._functions import check_handler, checked_callback
+from zms._functions import checked_callback
+from zms._handlers import Handler, combined
 from zms._loop import LoopEvents, resolve
 from zms._options import (
     SHUTDOWN_TIMEOUT,
@@ -28,7 +29,6 @@ from zms._records import Delivery, Headers, Key, Receipt, Value
 from zms._signals import on_stop_signal
 from zms._tasks import Callers, Tasks
 
-Handler = Callable[[Any], Awaitable[object]]
 Admission = _native.Pending[None] | None
 
 # The seconds between two warnings of cancelled sends. In an outage, a caller's timeout cancels every send.
@@ -146,10 +146,14 @@ class AsyncClient:
     async def subscribe(
         self,
         group: str,
-        handler: Callable[[Delivery], Awaitable[object]],
+        handler: Callable[[Delivery], Awaitable[object]]
+        | Mapping[str, Callable[[Delivery], Awaitable[object]]],
         **options: Unpack[SubscribeOptions],
     ) -> AsyncSubscription:
-        """Joins a group, and awaits `handler` in worker tasks. An exception is a failed attempt."""
+        """Joins a group, and awaits `handler` in worker tasks. An exception is a failed attempt.
+
+        A dict has the handler of each topic, and the subscription then reads only those.
+        """
         return await self._subscribe(group, handler, None, options)
 
     async def subscribe_batches(
@@ -213,14 +217,18 @@ class AsyncClient:
             del self._last_waiting[topic]
 
     async def _subscribe(
-        self, group: str, handler: Handler, batch: int | None, options: SubscribeOptions
+        self,
+        group: str,
+        handlers: Handler | Mapping[str, Handler],
+        batch: int | None,
+        options: SubscribeOptions,
     ) -> AsyncSubscription:
-        check_handler(handler, "the handler", may_be_async=True)
+        handler, topics = combined(handlers, is_batch=batch is not None, may_be_async=True)
         client = self._handle()
         tasks = Tasks(group, self._callers, self._events)
         start_call = partial(tasks.start_call, Callbacks(options, may_be_async=True))
         start_worker = partial(tasks.start_worker, handler)
-        settings = subscription_settings(options, batch)
+        settings = subscription_settings(options, batch) + topics
         native = await self._events.wait(client.subscribe(group, settings, start_worker, start_call))
         _process.keep(client, group, native)
         return AsyncSubscription(native, self._events, partial(self._is_in_handler, group))
@@ -243,6 +251,10 @@ class AsyncSubscription:
     async def ready(self) -> None:
         """Waits until the member has joined its group."""
         await self._events.wait(self._native.ready())
+
+    async def caught_up(self) -> None:
+        """Waits until the member has handled what its partitions have now, also on former clusters."""
+        await self._events.wait(self._native.caught_up())
 
     async def wait(self) -> None:
         """Waits until the subscription ends, and leaves signals alone. Raises its failure, if any."""

@@ -2,7 +2,7 @@
 
 import json
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Self, Unpack
 
@@ -10,7 +10,8 @@ from zms import _native, _process, _tracing
 from zms._callbacks import Callbacks
 from zms._errors import SendError, ShutdownError
 from zms._exit import prepare_process
-from zms._functions import check_handler, checked_callback
+from zms._functions import checked_callback
+from zms._handlers import Handler, combined
 from zms._native import Pending
 from zms._options import (
     SHUTDOWN_TIMEOUT,
@@ -113,9 +114,15 @@ class Client:
         self._callbacks.catch_up(None)
 
     def subscribe(
-        self, group: str, handler: Callable[[Delivery], object], **options: Unpack[SubscribeOptions]
+        self,
+        group: str,
+        handler: Callable[[Delivery], object] | Mapping[str, Callable[[Delivery], object]],
+        **options: Unpack[SubscribeOptions],
     ) -> Subscription:
-        """Joins a group, and calls `handler` on worker threads. An exception is a failed attempt."""
+        """Joins a group, and calls `handler` on worker threads. An exception is a failed attempt.
+
+        A dict has the handler of each topic, and the subscription then reads only those.
+        """
         return self._subscribe(group, handler, None, options)
 
     def subscribe_batches(
@@ -159,14 +166,18 @@ class Client:
             raise ShutdownError("a callback has not returned")
 
     def _subscribe(
-        self, group: str, handler: Callable[[Any], object], batch: int | None, options: SubscribeOptions
+        self,
+        group: str,
+        handlers: Handler | Mapping[str, Handler],
+        batch: int | None,
+        options: SubscribeOptions,
     ) -> Subscription:
-        check_handler(handler, "the handler", may_be_async=False)
+        handler, topics = combined(handlers, is_batch=batch is not None, may_be_async=False)
         _process.check_threads()
         threads = Threads(group, self._callers)
         start_call = partial(threads.start_call, Callbacks(options, may_be_async=False))
         start_worker = partial(threads.start_worker, handler)
-        settings = subscription_settings(options, batch)
+        settings = subscription_settings(options, batch) + topics
         native = wait(self._native.subscribe(group, settings, start_worker, start_call))
         _process.keep(self._native, group, native)
         return Subscription(native, lambda: self._callers.get(threading.current_thread()) == group)
@@ -182,6 +193,13 @@ class Subscription:
     def ready(self, timeout: float | None = None) -> None:
         """Waits until the member has joined its group. Raises `TimeoutError` after `timeout` seconds."""
         wait(self._native.ready(), timeout)
+
+    def caught_up(self, timeout: float | None = None) -> None:
+        """Waits until the member has handled what its partitions have now, also on former clusters.
+
+        Raises `TimeoutError` after `timeout` seconds.
+        """
+        wait(self._native.caught_up(), timeout)
 
     def wait(self) -> None:
         """Waits until the subscription ends, and leaves signals alone. Raises its failure, if any."""

@@ -53,7 +53,7 @@ def checked_callback(callback: Callback) -> Callback:
     return partial(run, callback)
 
 
-def check_handler(handler: Callable[[Any], object], what: str, may_be_async: bool) -> None:
+def check_handler(handler: Callable[..., object], what: str, may_be_async: bool, arguments: int = 1) -> None:
     """Refuses a handler whose every call would fail, before it can use up the attempts of any message."""
     check_function(handler, what, may_be_async)
     try:
@@ -63,9 +63,10 @@ def check_handler(handler: Callable[[Any], object], what: str, may_be_async: boo
     except TypeError, ValueError:
         return  # Some built-in functions have no signature.
     try:
-        signature.bind(None)
+        signature.bind(*[None] * arguments)
     except TypeError as error:
-        raise TypeError(f"{what} must take one argument: {error}") from None
+        expected = "one argument" if arguments == 1 else "the message and the delivery"
+        raise TypeError(f"{what} must take {expected}: {error}") from None
 
 
 def check_result(result: object) -> None:

@@ -36,9 +36,11 @@ class SubscribeOptions(TypedDict, total=False):
     """The keys of the `[consumer]` section of zms.toml, and a few more. A number as a duration is seconds."""
 
     topics: str | Sequence[str]
-    """A client without a registry needs them. With a registry, they must be those of the group's entry."""
+    """A client without a registry needs them. With a registry, the group's entry must have them all."""
     workers: int
     ordering: Literal["partition", "key", "unordered"]
+    until_permanent: bool
+    """Only a `PermanentError` makes a dead letter. Any other exception is retried until it ends."""
     attempts: int
     backoff: Duration
     max_backoff: Duration
@@ -51,6 +53,7 @@ class SubscribeOptions(TypedDict, total=False):
     work_stealing: bool
     stuck_after: Duration
     publish_errors: bool
+    ready_when_caught_up: bool
     max_buffered_messages: int
     max_buffered_bytes: int | str
     max_ahead: int

@@ -45,6 +45,8 @@ class Delivery(metaclass=ABCMeta):
     """The number of this handler call for the message. It starts at 1."""
     log_id: str = field(default="", compare=False)
     """It names this partition of this copy of the topic. Store offsets under it, for `start_offsets`."""
+    outputs: list[tuple[str, Message]] | None = field(default_factory=list, compare=False, repr=False)
+    """The topics and messages of `send`, if a test has built the delivery. The client's have no such list."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "value", _bytes(self.value, "a message's value"))
@@ -58,6 +60,16 @@ class Delivery(metaclass=ABCMeta):
     def json(self) -> Any:
         """Decodes the value as JSON. Raises `PermanentError` if it is invalid, because no retry can help."""
         return decode_json(self.value or b"")
+
+    def send(self, topic: str, value: Value, *, key: Key = None, headers: Headers = None) -> None:
+        """Sends a message as an output of this delivery, once the handler has succeeded. It does not block.
+
+        The delivery counts as done only when its outputs are acknowledged, and a failed send fails the call.
+        An output without an id gets one that is the same in a repeated call.
+        """
+        if self.outputs is None:
+            raise RuntimeError("a copy of a delivery cannot send; use the one that the handler has received")
+        self.outputs.append((topic, Message(value, key=key, headers=headers)))
 
     def is_cancelled(self) -> bool:
         """Returns whether the subscription is giving the partition up.
@@ -113,7 +125,7 @@ class Message:
     ) -> None:
         """`value` may also be a message or a delivery, to which the other arguments add.
 
-        The id of a delivery is not taken over, because a consumer would drop different messages that share it.
+        The id of a delivery is not taken over, because a consumer drops different messages that share it.
         """
         self.key = self.tag = self.id = self.partition = self.timestamp_ms = self.deliver_at = None
         self.headers = []
@@ -193,7 +205,8 @@ def _pairs(headers: Headers) -> list[tuple[str, bytes | None]]:
 
 
 def _reduce(plain: type, native: object) -> tuple[Any, ...]:
-    return partial(plain, **{it.name: getattr(native, it.name) for it in fields(plain)}), ()
+    # A native delivery has no `outputs`, and its copy must not pretend to send.
+    return partial(plain, **{it.name: getattr(native, it.name, None) for it in fields(plain)}), ()
 
 
 def register_native_classes() -> None:

@@ -7,6 +7,7 @@ from functools import partial
 from opentelemetry import context, trace
 from opentelemetry.trace.propagation.tracecontext import TraceContextTextMapPropagator
 
+from zms import _native
 from zms._errors import OutcomeUnknownError, SendError, ending_of, reason_of
 from zms._options import Callback
 from zms._records import Delivery, Message, Receipt
@@ -32,6 +33,15 @@ def start_send(topic: str, message: Message) -> Callback:
         _W3C.inject(added, trace.set_span_in_context(span))
         message.headers += [(name, value.encode()) for name, value in added.items()]
     return partial(_end_send, span)
+
+
+def continue_trace(message: Message) -> None:
+    """Replaces the message's trace headers by those of the current span, if there is one."""
+    added: dict[str, str] = {}
+    _W3C.inject(added)
+    if added:
+        others = [it for it in message.headers if it[0] not in _W3C.fields]
+        message.headers = others + [(name, value.encode()) for name, value in added.items()]
 
 
 def _end_send(span: trace.Span, receipt: Receipt | None, error: SendError | None) -> None:
@@ -71,7 +81,6 @@ def _carrier(headers: list[tuple[str, bytes | None]]) -> dict[str, str]:
 
 def _operation(name: str, topic: str) -> dict[str, str | int]:
     return {
-        "messaging.system": "kafka",
         "messaging.operation.name": name,
         "messaging.operation.type": name,
         "messaging.destination.name": topic,
@@ -81,8 +90,11 @@ def _operation(name: str, topic: str) -> dict[str, str | int]:
 def _place(at: Receipt | Delivery) -> dict[str, str | int]:
     place: dict[str, str | int] = {"zms.cluster": at.cluster}
     place["messaging.destination.partition.id"] = str(at.partition)
+    if system := _native.messaging_system(at.cluster):
+        place["messaging.system"] = system
     if at.offset is not None:
-        place["messaging.kafka.offset"] = at.offset
+        # The conventions have an offset only for Kafka.
+        place["messaging.kafka.offset" if system == "kafka" else "zms.offset"] = at.offset
     return place
 
 

@@ -38,6 +38,17 @@ def start_send(
     return message, end_and_call
 
 
+def traced_output(value: Value, key: Key, headers: Headers) -> Message | None:
+    """Returns a handler's output as a child of the current span, or None while tracing is off."""
+    if not is_enabled():
+        return None
+    from zms import _spans
+
+    message = Message(value, key=key, headers=headers)
+    _spans.continue_trace(message)
+    return message
+
+
 def call_traced(handler: Callable[[Any], object], work: Any) -> None:
     from zms import _spans
 
