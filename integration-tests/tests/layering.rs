@@ -72,7 +72,7 @@ const ZMSCTL: Rules = Rules {
     layers: &[
         Layers {
             parent: "",
-            children: "suggest cli commands foreground listing java_entries args output ops context \
+            children: "suggest without_registry cli commands foreground listing java_entries args output ops context \
                    command_line signal pattern time wrap text error exit",
         },
         Layers {

@@ -7,7 +7,7 @@ use tokio::sync::OnceCell;
 use zms_core::{metadata::path, migration::History};
 use zms_sdk_client::{
     TopicName, Zms, ZmsBuilder,
-    registry::{NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls, port::SharedRegistry},
+    registry::{DirectRegistry, NodeAcl, ZooKeeper, ZooKeeperOptions, ZooKeeperTls, port::SharedRegistry},
 };
 use zms_sdk_operator::{
     admin::{Admin, AdminError},
@@ -18,11 +18,13 @@ use crate::{command_line, error::CommandError, time::parse_duration};
 
 /// The instance name in registrations and broker logs.
 const INSTANCE: &str = "zmsctl";
+pub(crate) const NO_REGISTRY: &str = "no registry given; use --zk <host:port,…[/chroot]> or set ZMS_ZK";
 
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Global options")]
 pub(crate) struct RegistryArgs {
-    /// ZooKeeper connection string, with an optional chroot.
+    /// ZooKeeper connection string, with an optional chroot. Without one, the commands for a single service use
+    /// the brokers in ZMS_KAFKA.
     #[arg(long, global = true, env = "ZMS_ZK", value_name = "HOST:PORT,…[/CHROOT]")]
     zk: Option<String>,
 
@@ -78,6 +80,8 @@ pub(crate) struct Context {
 #[derive(Clone)]
 enum RegistrySource {
     ZooKeeper(RegistryArgs),
+    /// Only the address of a Kafka cluster is known, so the entries last for one command.
+    Kafka(String),
     #[cfg(test)]
     Memory(zms_sdk_client::registry::MemoryRegistry),
 }
@@ -85,8 +89,10 @@ enum RegistrySource {
 impl Context {
     pub(crate) fn new(registry: RegistryArgs, output: Output) -> Self {
         let timeout = registry.wait;
+        let has_registry = registry.zk.as_ref().is_some_and(|zk| !zk.is_empty());
+        let kafka = std::env::var("ZMS_KAFKA").ok().filter(|kafka| !kafka.is_empty() && !has_registry);
         Self {
-            source: RegistrySource::ZooKeeper(registry),
+            source: kafka.map_or(RegistrySource::ZooKeeper(registry), RegistrySource::Kafka),
             timeout,
             output,
             is_cached: false,
@@ -115,10 +121,16 @@ impl Context {
         self.output
     }
 
+    /// Returns `false` if the command has only the address of a Kafka cluster.
+    pub(crate) fn has_registry(&self) -> bool {
+        !matches!(self.source, RegistrySource::Kafka(_))
+    }
+
     /// The registry's address, for display.
     pub(crate) fn registry_name(&self) -> String {
         match &self.source {
             RegistrySource::ZooKeeper(args) => args.zk.clone().unwrap_or_default(),
+            RegistrySource::Kafka(bootstrap) => bootstrap.clone(),
             #[cfg(test)]
             RegistrySource::Memory(_) => "memory".to_owned(),
         }
@@ -173,6 +185,7 @@ impl Context {
     pub(crate) fn zookeeper_options(&self) -> Result<ZooKeeperOptions, CommandError> {
         match &self.source {
             RegistrySource::ZooKeeper(args) => options(args),
+            RegistrySource::Kafka(_) => Err(CommandError::Usage(NO_REGISTRY.to_owned())),
             #[cfg(test)]
             RegistrySource::Memory(_) => {
                 Err(CommandError::Other("an in-memory registry has no ACLs".to_owned()))
@@ -194,6 +207,9 @@ impl Context {
                 let registry = ZooKeeper::connect(options(args)?).await.map_err(AdminError::from)?;
                 Ok(Arc::new(registry))
             }
+            RegistrySource::Kafka(bootstrap) => {
+                Ok(Arc::new(DirectRegistry::open(bootstrap).await.map_err(AdminError::from)?))
+            }
             #[cfg(test)]
             RegistrySource::Memory(registry) => Ok(registry.shared()),
         }
@@ -203,6 +219,7 @@ impl Context {
         match &self.source {
             // The shell may have ZMS_KAFKA for a service that has not joined the registry yet.
             RegistrySource::ZooKeeper(args) => Ok(Zms::builder().kafka("").zookeeper_with(options(args)?)),
+            RegistrySource::Kafka(bootstrap) => Ok(Zms::builder().kafka(bootstrap)),
             #[cfg(test)]
             RegistrySource::Memory(registry) => Ok(Zms::builder().registry(registry.connect().shared())),
         }
@@ -211,8 +228,7 @@ impl Context {
 
 fn options(args: &RegistryArgs) -> Result<ZooKeeperOptions, CommandError> {
     let Some(zk) = &args.zk else {
-        let reason = "no registry given; use --zk <host:port,…[/chroot]> or set ZMS_ZK".to_owned();
-        return Err(CommandError::Usage(reason));
+        return Err(CommandError::Usage(NO_REGISTRY.to_owned()));
     };
     let mut options = ZooKeeperOptions::new(zk).connect_timeout(args.wait).request_timeout(args.wait);
     if let Some(credential) = &args.zk_auth {

@@ -33,11 +33,12 @@ mod suggestion_tests;
 mod tests;
 mod text;
 mod time;
+mod without_registry;
 mod wrap;
 
 use std::{mem, process::ExitCode, thread};
 
-use clap::{CommandFactory, Parser};
+use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use serde_json::json;
 
 use cli::{Cli, Command};
@@ -46,8 +47,9 @@ use error::CommandError;
 use output::{print, view::View};
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
-        Ok(cli) => cli,
+    let parsed = Cli::command().try_get_matches().and_then(|it| Ok((Cli::from_arg_matches(&it)?, it)));
+    let (cli, matches) = match parsed {
+        Ok(parsed) => parsed,
         // Usage errors quote the arguments.
         Err(mut error) if error.use_stderr() => {
             suggest::add_tip(&mut error, std::env::args_os().map(|word| word.to_string_lossy().into_owned()));
@@ -65,7 +67,7 @@ fn main() -> ExitCode {
             clap_complete::generate(*shell, &mut Cli::command(), "zmsctl", &mut script);
             show(&String::from_utf8_lossy(&script))
         }
-        _ => execute(cli).and_then(|view| show(&view.render(output)).and_then(|()| view.outcome())),
+        _ => execute(cli, &matches).and_then(|view| show(&view.render(output)).and_then(|()| view.outcome())),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
@@ -85,13 +87,19 @@ fn show(text: &str) -> Result<(), CommandError> {
     print::write(text).or_else(|error| error.outcome())
 }
 
-fn execute(cli: Cli) -> Result<View, CommandError> {
+fn execute(cli: Cli, matches: &ArgMatches) -> Result<View, CommandError> {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let runtime =
         runtime.map_err(|error| CommandError::Other(format!("cannot start the runtime: {error}")))?;
     let result = runtime.block_on(async {
         let context = Context::new(cli.registry, cli.output);
-        let result = Box::pin(cli.command.run(&context)).await;
+        let run = async {
+            if !context.has_registry() {
+                without_registry::prepare(&context, matches).await?;
+            }
+            cli.command.run(&context).await
+        };
+        let result = Box::pin(run).await;
         context.close().await;
         result
     });

@@ -42,14 +42,11 @@ fn missing_topics_are_named_with_their_commands_and_then_take_retries_and_dead_l
     };
     assert_contains(&subscribe(&[]).unwrap_err().to_string(), "must name its topics");
     let refused = block_on(zms.send(&name, Message::new("0"))).unwrap_err().to_string();
-    assert_contains(&refused, "kafka-topics.sh");
+    assert_contains(&refused, "zmsctl topic create");
     let refused = subscribe(&[&name]).unwrap_err().to_string();
     for (prefix, advised, partitions) in [("", "<number>", 2), ("retry.", "18", 18), ("dlq.", "1", 1)] {
         let topic = format!("{prefix}{name}");
-        let command = format!(
-            "--bootstrap-server {} --create --topic {topic} --partitions {advised}`",
-            cluster.bootstrap()
-        );
+        let command = format!("={} zmsctl topic create {topic} --partitions {advised}`", cluster.bootstrap());
         assert_contains(&refused, &command);
         cluster.create_topic(&topic, partitions).unwrap();
     }

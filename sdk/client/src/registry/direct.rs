@@ -21,16 +21,20 @@ use super::{
 /// A registry in memory that has one cluster, and every topic on it.
 ///
 /// A topic gets its entry when it is first read. The name of a group does not tell its topics, so a
-/// subscription must [declare](Self::declare_group) it.
+/// subscription must declare it.
 #[derive(Debug)]
-pub(crate) struct DirectRegistry {
+pub struct DirectRegistry {
     store: MemoryRegistry,
     cluster: ClusterName,
 }
 
 impl DirectRegistry {
-    pub(crate) async fn open(bootstrap: &str) -> Result<Self, RegistryError> {
-        let cluster = ClusterName::new(unregistered::CLUSTER).expect("the name is valid");
+    /// Creates the registry for the brokers at `bootstrap`.
+    ///
+    /// # Errors
+    /// None in practice, because the store is new.
+    pub async fn open(bootstrap: &str) -> Result<Self, RegistryError> {
+        let cluster = unregistered::cluster();
         let (store, path) = (MemoryRegistry::new(), path::cluster(&cluster));
         store.create(&path, ClusterMeta::new(&path, Format::Json, bootstrap).encode()).await?;
         Ok(Self { store, cluster })

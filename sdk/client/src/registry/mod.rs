@@ -13,7 +13,7 @@ mod rights;
 pub mod write;
 mod zookeeper;
 
-pub(crate) use direct::DirectRegistry;
+pub use direct::DirectRegistry;
 pub use memory::{Fault, MemoryRegistry};
 pub(crate) use zookeeper::KEYS as ZOOKEEPER_KEYS;
 pub use zookeeper::{NodeAcl, SecureReport, SecureRequest, ZooKeeper, ZooKeeperOptions, ZooKeeperTls};

@@ -17,6 +17,7 @@ use crate::{
         import,
         report::{Activity, Outcome, Outcomes, Report},
     },
+    ops::failure_topics::letters::journal,
     output::{
         print::note,
         view::{View, table},
@@ -59,6 +60,12 @@ impl ImportArgs {
         let format = self.entry.format(&admin, Some(&self.name)).await?;
         let report = import(context, &self.name, &self.patterns, format, self.plan).await?;
         if !self.plan {
+            // A service that had no registry must not get its replayed letters a second time.
+            if let Err(error) = journal::load(context, &self.name).await {
+                note(&format!(
+                    "warning: letters that were replayed without a registry may be replayed again: {error}"
+                ));
+            }
             warn_for_java(&admin, report.topics.added().flat_map(str::parse).map(EntryName::Topic)).await;
             warn_for_java(&admin, report.groups.added().flat_map(str::parse).map(EntryName::Group)).await;
         }

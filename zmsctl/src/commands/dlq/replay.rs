@@ -29,8 +29,9 @@ pub(super) const ABOUT: &str = "\
 Sends the oldest letter first, with the original's key, payload and headers, to the cluster that its topic is on now.
 Every group of that topic receives it, so the command first names the others, and needs --force if there are any.
 
-Acknowledged letters are recorded in the registry, and are not sent again. The command stops at the first failure or at
-Ctrl-C, and the same command continues. Letters that arrive after it has started are left for the next replay.
+Acknowledged letters are recorded in the registry, or without one in the topic _zms_replays, and are not sent again.
+The command stops at the first failure or at Ctrl-C, and the same command continues. Letters that arrive after it has
+started are left for the next replay.
 
 Examples:
   zmsctl dlq replay billing --plan
@@ -78,7 +79,7 @@ impl ReplayArgs {
             return Ok(View::Printed);
         };
         let zms = context.zms().await?;
-        let sent = replay.run(&zms, context.timeout(), &mut interrupt, |event| printer.print(&event)).await;
+        let sent = replay.run(&zms, context, &mut interrupt, |event| printer.print(&event)).await;
         // Every send has completed, so a timeout here loses nothing.
         let _ = zms.close(context.timeout()).await;
         note(&format!("replayed {}", plural(sent?, "letter")));

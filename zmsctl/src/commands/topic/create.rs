@@ -89,6 +89,7 @@ impl CreateArgs {
             note(&format!("warning: the registry does not record that this copy is ours: {error}"));
         }
         let registered = registered.or_else(|| self.register.then(|| cluster.clone()));
+        let registered = registered.filter(|_| context.has_registry());
         let mut value = json!({
             "created": self.name.as_str(),
             "cluster": cluster.as_str(),

@@ -6,6 +6,7 @@
 //! [`crate::ops::backlog::failures`], which also counts them.
 
 pub(crate) mod audience;
+pub(crate) mod journal;
 pub(crate) mod reader;
 pub(crate) mod recent;
 pub(crate) mod replay;

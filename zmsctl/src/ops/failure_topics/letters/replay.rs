@@ -1,15 +1,12 @@
 //! Sends dead letters to their original topics again, and records those that were acknowledged.
 
-use std::{
-    collections::{BTreeMap, HashSet},
-    time::Duration,
-};
+use std::collections::{BTreeMap, HashSet};
 
 use tokio::sync::oneshot;
 use zms_sdk_client::{Producer, Receipt, SendError, TopicName, Zms, producer::SendOutcome};
 use zms_sdk_operator::admin::BrokerKind;
 
-use super::{reader::LetterReader, source::Source};
+use super::{journal::Journal, reader::LetterReader, source::Source};
 use crate::{
     context::{Context, run_blocking},
     error::CommandError,
@@ -50,7 +47,7 @@ impl Replay {
     pub(crate) async fn run(
         self,
         zms: &Zms,
-        timeout: Duration,
+        context: &Context,
         interrupt: &mut Interrupt,
         report: impl FnMut(Event<'_>),
     ) -> Result<u64, CommandError> {
@@ -64,13 +61,15 @@ impl Replay {
             destinations,
             keep_partition,
             progress,
+            journal: Journal::open(context, zms, &source).await?,
             in_flight: Vec::new(),
             keys: HashSet::new(),
             replayed: 0,
             report,
         };
         let total = selected.len();
-        let sent = sender.send_all(LetterReader::start(&source, timeout), selected, interrupt).await;
+        let sent =
+            sender.send_all(LetterReader::start(&source, context.timeout()), selected, interrupt).await;
         let settled = sender.settle().await;
         if let Err(error) = settled.and(sent) {
             let replayed = plural(sender.replayed, "letter");
@@ -124,6 +123,7 @@ struct Sender<R> {
     destinations: BTreeMap<TopicName, Destination>,
     keep_partition: bool,
     progress: Progress,
+    journal: Option<Journal>,
     in_flight: Vec<InFlight>,
     /// The keys in flight. A key occurs once in a batch, so that no letter can overtake one that fails.
     keys: HashSet<Vec<u8>>,
@@ -189,7 +189,10 @@ impl<R: FnMut(Event<'_>)> Sender<R> {
             }
         }
         let ids: Vec<LetterId> = acknowledged.iter().map(|(id, ..)| *id).collect();
-        let recorded = self.progress.record(&ids).await;
+        let recorded = match &self.journal {
+            Some(journal) if !ids.is_empty() => journal.record(&ids).await,
+            _ => self.progress.record(&ids).await.map_err(|error| CommandError::Admin(error.into())),
+        };
         self.replayed += ids.len() as u64;
         for (id, origin, receipt) in &acknowledged {
             (self.report)(Event::Sent { id: *id, origin, receipt });
@@ -202,7 +205,7 @@ impl<R: FnMut(Event<'_>)> Sender<R> {
             let message = format!(
                 "some letters were sent but not recorded ({error}), so add --except {ids} from now on"
             );
-            return Err(CommandError::WithCode { message, code: CommandError::Admin(error.into()).code() });
+            return Err(CommandError::WithCode { message, code: error.code() });
         }
         failures.first().map_or(Ok(()), |(id, _, reason)| {
             Err(CommandError::NotAcknowledged(format!(
