@@ -28,7 +28,7 @@ fn compile(call: &str) -> String {
         .unwrap();
     let directory = tempfile::tempdir().unwrap();
     let source = format!(
-        "use zms_sdk::{{Delivery, Zms, consumer::Batch}};
+        "use zms_sdk::{{Delivery, Json, Zms, consumer::Batch}};
         pub async fn start(zms: Zms) -> Result<(), Box<dyn std::error::Error>> {{
             let _subscription = zms.subscribe(\"billing\").{call}.await?;
             Ok(())
@@ -64,5 +64,18 @@ fn a_wrong_handler_gets_one_error_that_names_the_right_method() {
     ] {
         let errors = compile(call);
         assert!(errors.contains("due to 1 previous error") && errors.contains(advice), "{call}:\n{errors}");
+    }
+}
+
+#[test]
+fn a_wrong_handler_with_a_state_gets_advice() {
+    assert_eq!(compile("state(7_u8).handle(async |state, number: Json<u8>, _| _ = state + *number)"), "");
+    for (handler, advice) in [
+        ("async |_, _: u8, _| ()", "take `Json<u8>` for JSON"),
+        ("async |_: Json<u8>, _| ()", "expected to take 3 arguments"),
+        ("async move |_, _: (), _| drop(zms.clone())", "Move what a closure captures into the `state`"),
+    ] {
+        let errors = compile(&format!("state(7_u8).handle({handler})"));
+        assert!(errors.contains(advice), "{handler}:\n{errors}");
     }
 }

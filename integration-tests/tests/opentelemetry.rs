@@ -33,15 +33,18 @@ async fn trace_propagates_through_a_message_and_its_handler() {
     let exporter = InMemorySpanExporter::default();
     global::set_tracer_provider(SdkTracerProvider::builder().with_simple_exporter(exporter.clone()).build());
     let sandbox = Sandbox::start(["a"]).await.unwrap();
-    for (topic, group) in [("orders", "billing"), ("invoices", "mail")] {
+    for (topic, group) in [("orders", "billing"), ("invoices", "mail"), ("archive", "audit")] {
         sandbox.topic(topic, 1, "a").await.unwrap();
         sandbox.group(group, topic).await.unwrap();
     }
     let zms = sandbox.connect().await.unwrap();
     let sender = zms.clone();
-    let bill = move |_: Delivery| {
+    let bill = move |order: Delivery| {
         let zms = sender.clone();
-        async move { zms.send("invoices", Message::new("please pay")).await.map(drop) }
+        async move {
+            order.send("archive", Message::from(&order));
+            zms.send("invoices", Message::new("please pay")).await.map(drop)
+        }
     };
     let _billing = zms.subscribe("billing").handle(bill).await.unwrap();
     let refuse = |_: Delivery| Outcome::RetryAfter(Duration::from_secs(600));
@@ -52,7 +55,7 @@ async fn trace_propagates_through_a_message_and_its_handler() {
     let receipt = zms.send("orders", Message::new("paid")).with_context(request.clone()).await.unwrap();
     request.span().end();
 
-    let spans = spans(&exporter, request.span().span_context().trace_id(), 5).await;
+    let spans = spans(&exporter, request.span().span_context().trace_id(), 6).await;
     let mut parent = SpanId::INVALID;
     for (name, kind) in [
         ("request", SpanKind::Internal),
@@ -63,9 +66,11 @@ async fn trace_propagates_through_a_message_and_its_handler() {
     ] {
         let span = &spans[name];
         assert_eq!((span.parent_span_id, &span.span_kind), (parent, &kind), "{name}");
+        assert_eq!(attribute(span, "messaging.system"), if name == "request" { "" } else { "kafka" });
         parent = span.span_context.span_id();
     }
     let handled = &spans["process orders"];
+    assert_eq!(spans["send archive"].parent_span_id, handled.span_context.span_id());
     assert_eq!(attribute(handled, "messaging.consumer.group.name"), "billing");
     assert_eq!(attribute(handled, "messaging.kafka.offset"), receipt.offset.unwrap().to_string());
     assert_eq!(attribute(&spans["send orders"], "zms.cluster"), "a");

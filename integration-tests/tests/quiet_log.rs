@@ -64,3 +64,21 @@ async fn sends_that_fail_with_nobody_waiting_log_one_line_and_do_not_fail_a_late
         assert!(matches!(lines[..], [line] if line.contains("WARN") && line.contains("orders")), "{log}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_line_of_a_handler_names_its_message() {
+    let (log, _turn) = (Log::at(Level::INFO), TURN.lock().await);
+    let sandbox = orders_and_billing(1).await;
+    let zms = sandbox.connect().await.unwrap();
+    zms.send("orders", Message::new("paid")).await.unwrap();
+    let billing = zms.subscribe("billing").handle(async |_: Delivery| {
+        tokio::task::yield_now().await;
+        tracing::info!("billed");
+    });
+    billing.await.unwrap().caught_up().await.unwrap();
+    zms.close(TIMEOUT).await.unwrap();
+
+    let log = log.take();
+    let line = log.lines().find(|line| line.ends_with("billed")).unwrap();
+    assert!(line.contains("handle{group=billing topic=orders partition=0 offset=0}"), "{line}");
+}

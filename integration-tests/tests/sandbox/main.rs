@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a failure in a helper fails the test")]
 
 mod buffer;
+mod caught_up;
 mod consumer;
 mod dead_letter;
 mod delay;
@@ -14,6 +15,7 @@ mod host;
 mod json_keys;
 mod lazy_topics;
 mod migration;
+mod outputs;
 mod panics;
 mod partitioner;
 mod producer_faults;
@@ -27,4 +29,5 @@ mod shutdown;
 mod standby;
 mod stored_data;
 mod stress;
+mod typed_handlers;
 mod unit_testing;

@@ -4,7 +4,7 @@ use zms_integration_tests::{
     cli::{QUICK, assert_contains},
     recorder::Recorder,
     services::Shared,
-    wait::{await_that, block_on},
+    wait::{await_that, block_on, within},
 };
 use zms_sdk::{
     Zms,
@@ -291,4 +291,27 @@ fn a_group_that_restarts_in_a_failover_waits_for_the_older_copy_that_it_has_not_
     topic.way_to_a().restore().unwrap();
     await_that("the older copy is read", || (0..20).all(|number| calls.numbers().contains(&number)));
     reader.stop();
+}
+
+#[test]
+fn a_reader_has_caught_up_only_with_the_records_of_all_clusters() {
+    let (topic, _) = migrated("");
+    let readers = [topic.read(Zms::subscribe), topic.read(Zms::standalone)];
+    let assert_caught_up = || {
+        for reader in &readers {
+            block_on(within("the reader has caught up", reader.subscription.caught_up())).unwrap();
+            assert_eq!(reader.calls.finished().len(), topic.sent());
+        }
+    };
+    assert_caught_up();
+
+    let mut migration = topic.fixture.background(&format!("topic migrate $T --to a {QUICK}"));
+    while migration.exit_status().is_none() {
+        topic.send(1);
+        assert_caught_up();
+    }
+    migration.wait().expect(0);
+    for reader in readers {
+        reader.expect(0..topic.sent());
+    }
 }

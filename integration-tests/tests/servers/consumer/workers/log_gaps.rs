@@ -10,7 +10,7 @@ use rdkafka::{ClientConfig, Offset, TopicPartitionList};
 use zms_integration_tests::{
     deployment::{CLOSE_TIMEOUT, Deployment},
     recorder::Recorder,
-    wait::eventually,
+    wait::{eventually, within},
 };
 use zms_sdk::{Delivery, GroupName, Message, Subscription, TopicName, Zms};
 use zms_sdk::{consumer::Ordering, status::State};
@@ -48,6 +48,17 @@ async fn send(zms: &Zms, topic: &TopicName, prefix: &str, count: usize) {
         let message = Message::new(format!("{prefix}-{number}")).key(format!("key-{}", number % 4));
         zms.send(topic.as_str(), message).await.unwrap();
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_catches_up_with_a_log_that_ends_in_an_aborted_transaction() {
+    let (deployment, topic, group, zms) = setup().await;
+    let (bootstrap, to) = (deployment.clusters()[0].1.bootstrap(), topic.clone());
+    tokio::task::spawn_blocking(move || transactions(&bootstrap, to.as_str(), &[true, false])).await.unwrap();
+    let seen = Recorder::new();
+    within("the member has caught up", subscribe(&seen, &zms, &group).await.caught_up()).await.unwrap();
+    assert_eq!(seen.finished().len(), usize::try_from(TRANSACTION_SIZE).unwrap());
+    zms.close(CLOSE_TIMEOUT).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
