@@ -11,7 +11,7 @@ use std::{
 
 use parking_lot::Mutex;
 use zms_integration_tests::{
-    cli::{Operator, Repeating, assert_contains, assert_found, check, deployment},
+    cli::{Background, Operator, Repeating, assert_contains, assert_found, check, deployment},
     deployment::Deployment,
     kafka::{commit, read_payloads},
     recorder::Recorder,
@@ -220,4 +220,53 @@ fn a_reader_keeps_its_imported_name_but_cannot_take_that_of_a_group_with_members
     block_on(member.shutdown(TIMEOUT)).unwrap();
     assert_contains(&read(&zms).unwrap_err().to_string(), &format!("names the registered group {name}"));
     block_on(zms.close(TIMEOUT)).unwrap();
+}
+
+#[test]
+fn zmsctl_serves_a_service_with_only_a_kafka_address() {
+    let (cluster, operator, name) = (Shared::get().a(), Operator::new(), Shared::unique("orders"));
+    let run = |line: &str| {
+        let mut shell = operator.shell(&line.replace("$T", &name));
+        Background::start(shell.env_remove("ZMS_ZK").env("ZMS_KAFKA", cluster.bootstrap())).wait()
+    };
+    run("zmsctl topic create $T --partitions 2").expect(0);
+    for _ in 0..2 {
+        let added = run("zmsctl group add $T --topic $T --retries --dead-letters").expect(0);
+        assert!(!added.stderr.contains("register group"), "{added:?}");
+    }
+    run("zmsctl produce $T good && zmsctl produce $T bad").expect(0);
+    assert_contains(&run("zmsctl topic tail $T --to-end").expect(0).stdout, "good");
+    assert_contains(&run("zmsctl group lag $T").expect(3).stderr, "neither members nor offsets");
+
+    let (zms, calls) = (connect_directly(), Recorder::new());
+    let recorder = calls.clone();
+    let subscriber = zms.subscribe(&name).topics([&name]).retry(RetryPolicy::until_permanent());
+    let billing = block_on(subscriber.handle_blocking(move |order: Delivery| {
+        recorder.record(&order);
+        let is_bad = order.payload() == Some(b"bad") && recorder.count() <= 2;
+        if is_bad { Outcome::Permanent("no amount".to_owned()) } else { Outcome::Done }
+    }));
+    let billing = billing.unwrap();
+    block_on(billing.caught_up()).unwrap();
+    assert_contains(&run("zmsctl dlq list $T").expect(0).stdout, "no amount");
+    let letters = || run("zmsctl group lag $T").expect(0).stderr;
+    assert_contains(&letters(), &format!("unreplayed dead letters in dlq.{name}: 1"));
+    assert_contains(&run("zmsctl dlq replay $T").expect(0).stderr, "replayed 1 letter");
+    assert_contains(&run("zmsctl dlq replay $T").expect(0).stderr, "nothing to replay");
+    block_on(billing.caught_up()).unwrap();
+    assert_eq!(calls.count(), 3);
+    block_on(zms.close(TIMEOUT)).unwrap();
+    assert_contains(&letters(), "total lag 0");
+    assert_contains(&letters(), &format!("unreplayed dead letters in dlq.{name}: 0"));
+
+    // These would change only the registry in memory.
+    for lost in
+        ["group set $T --suspend", "group add $T --topic $T", "topic create $T-2 --partitions 1 --register"]
+    {
+        assert_contains(&run(&format!("zmsctl {lost}")).expect(2).stderr, "no registry given");
+    }
+
+    operator.done(&["cluster", "add", "a", "--bootstrap", &cluster.bootstrap()]);
+    operator.done(&["cluster", "import", "a", "--match", &format!("*{name}")]);
+    assert_contains(&operator.run(&["dlq", "replay", &name]).expect(0).stderr, "nothing to replay");
 }
