@@ -2,13 +2,13 @@
 //!
 //! It runs with only a Kafka address in `ZMS_KAFKA`, or with a registry in `ZMS_ZK`. See `docs/first-service.md`.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
 
 use serde::{Deserialize, Serialize};
-use zms_sdk::{
-    Delivery, Message, RetryPolicy, Zms,
-    consumer::{Exhausted, PermanentError},
-};
+use zms_sdk::{Delivery, Json, Message, RetryPolicy, Zms, consumer::PermanentError};
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
@@ -18,15 +18,23 @@ struct Order {
     cents: u64,
 }
 
-/// A permanent error makes the order a dead letter. Any other error, such as a database outage, is retried.
-async fn bill(delivery: Delivery) -> Result<(), Error> {
-    let order: Order = delivery.json()?;
-    if order.cents == 0 {
-        return Err(PermanentError::new(format!("order {} has no amount", order.id)).into());
+/// The state of the service, which its handler borrows.
+#[derive(Default)]
+struct Billing {
+    total_cents: AtomicU64,
+}
+
+impl Billing {
+    /// A permanent error makes the order a dead letter. Any other error, such as a database outage, is retried.
+    async fn bill(&self, order: Json<Order>, delivery: Delivery) -> Result<(), Error> {
+        if order.cents == 0 {
+            return Err(PermanentError::new(format!("order {} has no amount", order.id)).into());
+        }
+        tokio::time::sleep(Duration::from_millis(5)).await; // A real service calls its database here.
+        self.total_cents.fetch_add(order.cents, Relaxed);
+        println!("billed order {} from cluster {}", order.id, delivery.cluster());
+        Ok(())
     }
-    tokio::time::sleep(Duration::from_millis(5)).await; // A real service calls its database here.
-    println!("billed order {} from cluster {}", order.id, delivery.cluster());
-    Ok(())
 }
 
 async fn place_orders(zms: &Zms) -> Result<(), Error> {
@@ -42,8 +50,8 @@ async fn place_orders(zms: &Zms) -> Result<(), Error> {
 async fn main() -> Result<(), Error> {
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let zms = Zms::builder().connect().await?;
-    let policy = RetryPolicy::new().attempts(u32::MAX).then(Exhausted::DeadLetter);
-    let _billing = zms.subscribe("billing").topics(["orders"]).retry(policy).handle(bill).await?;
+    let subscriber = zms.subscribe("billing").retry(RetryPolicy::until_permanent());
+    let _billing = subscriber.state(Billing::default()).on("orders", Billing::bill).start().await?;
 
     let work = async |shutdown| {
         tokio::select! {
@@ -63,10 +71,11 @@ mod tests {
 
     #[tokio::test]
     async fn only_an_order_with_an_amount_is_billed() -> Result<(), Error> {
-        let delivery =
-            |cents| Message::json(&Order { id: 1, cents }).map(|it| DeliveryBuilder::new(it).build());
-        bill(delivery(250)?).await?;
-        assert!(bill(delivery(0)?).await.is_err_and(|error| error.is::<PermanentError>()));
+        let (billing, delivery) = (Billing::default(), DeliveryBuilder::new(Message::default()).build());
+        let bill = |cents| billing.bill(Json(Order { id: 1, cents }), delivery.clone());
+        bill(250).await?;
+        assert_eq!(billing.total_cents.load(Relaxed), 250);
+        assert!(bill(0).await.is_err_and(|error| error.is::<PermanentError>()));
         Ok(())
     }
 }

@@ -108,6 +108,8 @@ pub use zms_sdk_client::{RunError, ShutdownSignal};
 #[doc = include_str!("../../docs/consuming.md")]
 #[doc = include_str!("../../docs/first-service.md")]
 #[doc = include_str!("../../docs/getting-started.md")]
+#[doc = include_str!("../../docs/pipelines.md")]
 #[doc = include_str!("../../docs/producing.md")]
+#[doc = include_str!("../../docs/tables.md")]
 #[cfg_attr(feature = "signal", doc = include_str!("../../docs/running-a-service.md"))]
 struct Documents;
