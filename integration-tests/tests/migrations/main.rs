@@ -15,6 +15,7 @@ mod java_zms;
 mod managed;
 mod manual_switch;
 mod one_history;
+mod pipeline;
 mod pools;
 mod preflight;
 mod preflight_access;
