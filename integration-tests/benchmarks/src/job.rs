@@ -19,6 +19,8 @@ pub(crate) struct Job {
     pub(crate) registry: Option<String>,
     /// The topic, which exists and is empty or holds exactly `messages`.
     pub(crate) topic: String,
+    /// An empty topic, if the workload has outputs.
+    pub(crate) output: Option<String>,
     /// A new group.
     pub(crate) group: String,
     /// Messages to measure.
@@ -41,6 +43,7 @@ impl Job {
             "bootstrap": self.bootstrap,
             "registry": self.registry,
             "topic": self.topic,
+            "output": self.output,
             "group": self.group,
             "messages": self.messages,
             "mock": self.mock,
@@ -61,6 +64,7 @@ impl Job {
             bootstrap: text("bootstrap")?,
             registry: value["registry"].as_str().map(str::to_owned),
             topic: text("topic")?,
+            output: text("output").ok(),
             group: text("group")?,
             messages: value["messages"].as_u64().ok_or("a job without messages")?,
             mock: value["mock"].as_bool().ok_or("a job without mock")?,
@@ -83,6 +87,7 @@ mod tests {
             bootstrap: "127.0.0.1:9092".to_owned(),
             registry: None,
             topic: "t".to_owned(),
+            output: Some("o".to_owned()),
             group: "g".to_owned(),
             messages: 7,
             mock: true,

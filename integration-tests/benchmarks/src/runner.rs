@@ -177,6 +177,9 @@ impl Runner<'_> {
             sample.batch_size = cluster.batch_size(&job.topic)?;
             cluster.delete_topic(&job.topic)?;
         }
+        if let Some(output) = &job.output {
+            self.servers()?.cluster.delete_topic(output)?;
+        }
         println!("{}", report::run_line(run, side, &sample));
         Ok(sample)
     }
@@ -187,6 +190,7 @@ impl Runner<'_> {
         let shape = &self.arguments.shape;
         let mut job = Job {
             work: work.name.to_owned(),
+            output: None,
             side: if side == EARLIER.name { OURS } else { side }.to_owned(),
             bootstrap: String::new(),
             registry: None,
@@ -204,7 +208,7 @@ impl Runner<'_> {
                 job.topic = self.create_topic(work, shape.partitions.unwrap_or(partitions))?;
                 self.add_group(&job)?;
             }
-            TopicSetup::Filled { partitions, keys } => {
+            TopicSetup::Filled { partitions, keys } | TopicSetup::Piped { partitions, keys } => {
                 let partitions = shape.partitions.unwrap_or(partitions);
                 self.connect(&mut job)?;
                 job.topic = match self.filled.get(work.name) {
@@ -214,6 +218,9 @@ impl Runner<'_> {
                 if self.filled.insert(work.name, job.topic.clone()).is_none() {
                     let bootstrap = self.servers()?.cluster.direct_bootstrap();
                     workloads::fill(&Job { bootstrap, ..job.clone() }, partitions, keys)?;
+                }
+                if matches!(work.stage, TopicSetup::Piped { .. }) {
+                    job.output = Some(self.create_topic(work, partitions)?);
                 }
                 self.add_group(&job)?;
             }

@@ -6,6 +6,7 @@ mod fill;
 pub(crate) mod java;
 mod load;
 mod payload;
+mod pipeline;
 mod produce;
 mod produce_service;
 mod schedule;
@@ -44,6 +45,7 @@ pub(crate) const ALL: &[Workload] = &[
     consume::BY_PARTITION,
     consume::BY_KEY,
     waits::WORKLOAD,
+    pipeline::WORKLOAD,
     bindings::GO_SERVICE,
     bindings::GO_PRODUCE,
     bindings::GO_CONSUME,
@@ -104,6 +106,8 @@ pub(crate) enum TopicSetup {
         /// The number of distinct keys, or `None` for messages without a key.
         keys: Option<u64>,
     },
+    /// Like `Filled`, and each measurement also gets an empty topic for its outputs.
+    Piped { partitions: i32, keys: Option<u64> },
 }
 
 /// A client that a service would use instead of the SDK.
