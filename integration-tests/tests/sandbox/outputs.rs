@@ -146,3 +146,15 @@ async fn a_subscription_with_stored_offsets_refuses_outputs() {
     eventually("the call fails", || billing.inspect().counts.skipped == 1).await;
     assert_eq!(pipeline.invoices.count(), 0);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_output_fails_the_whole_batch() {
+    let pipeline = Pipeline::with_orders(1, 5).await;
+    pipeline.sandbox.cluster("b").unwrap().fail_requests(Api::Produce, &[BrokerError::PolicyViolation; 2]);
+    let subscriber = pipeline.zms.subscribe("billing").retry(RetryPolicy::new().backoff(SOON, SOON));
+    let billing = subscriber.handle_batch_blocking(5, |batch: Batch| {
+        batch.as_slice().last().unwrap().send("invoices", Message::new(batch.len().to_string()));
+    });
+    pipeline.finish(&billing.await.unwrap()).await;
+    assert_eq!(pipeline.invoices.numbers().iter().sum::<usize>(), 5);
+}

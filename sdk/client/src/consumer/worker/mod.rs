@@ -5,6 +5,7 @@ pub(crate) mod batch_slice;
 pub(crate) mod call_slots;
 pub(crate) mod dead_letter_publisher;
 pub(crate) mod delayed;
+mod ended_batch;
 pub(crate) mod external;
 pub(crate) mod handlers;
 pub(crate) mod key_locks;

@@ -18,6 +18,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use super::{
     batch_slice::{BatchSlice, Lane},
+    ended_batch::EndedBatch,
     outcome_processor::{HandlerResult, NextAction},
     retry_scheduler::reschedule,
     run::Unfinished,
@@ -26,6 +27,7 @@ use super::{
 use crate::{
     consumer::{
         handler::{
+            batch::Outcomes,
             outcome::IntoOutcome,
             outputs::{Output, OutputFailure, OutputSequence, OutputSink, assign_ids},
             permanent::PermanentError,
@@ -69,6 +71,8 @@ struct Calls {
     succeeded: Vec<(BatchSlice, usize)>,
     /// The failure of the call after those, whose message is the first that the run has left.
     failure: Option<HandlerResult>,
+    /// The messages had one call with one result, so an output may stand for several of them.
+    is_one_call: bool,
     guard: RunGuard,
     worker: usize,
 }
@@ -88,7 +92,7 @@ impl PendingCalls {
         guard.begin_publishing();
         Self {
             sequence: outputs.sink.open(),
-            calls: Calls { succeeded: Vec::new(), failure: None, guard, worker },
+            calls: Calls { succeeded: Vec::new(), failure: None, is_one_call: false, guard, worker },
         }
     }
 
@@ -105,6 +109,11 @@ impl PendingCalls {
     /// Adds a call that has failed. That counts only if the earlier calls succeed.
     pub(super) fn push_failure(&mut self, result: HandlerResult) {
         self.calls.failure = Some(result);
+    }
+
+    /// Makes a failed output fail all messages, like an error of their batch's handler.
+    pub(super) fn fail_together(&mut self) {
+        self.calls.is_one_call = true;
     }
 
     /// Returns `true` if the run must not begin another call.
@@ -138,16 +147,21 @@ impl PendingCalls {
 
 impl Calls {
     fn settle(self, pool: &Arc<PoolState>, result: Result<(), OutputFailure>, remainder: Remainder) {
-        let Self { mut succeeded, mut failure, guard, worker } = self;
+        let Self { mut succeeded, mut failure, is_one_call, guard, worker } = self;
         let Remainder { lane, mut slices, mut retry_delay } = remainder;
         if let Err(OutputFailure { position, error }) = result {
-            let done = succeeded.partition_point(|(_, outputs)| *outputs <= position);
+            let done = succeeded.partition_point(|(_, outputs)| !is_one_call && *outputs <= position);
             succeeded.drain(done..).rev().for_each(|(message, _)| slices.push_front(message));
             // The end of the assignment may be the cause, and the next owner repeats the call anyway.
             failure = (!guard.is_stopped()).then(|| Err::<(), _>(error).into_outcome());
         }
         for (message, _) in succeeded {
             pool.processor.complete(message.first(), &guard, worker);
+        }
+        if let Some((outcome, reason)) = failure.take_if(|_| is_one_call) {
+            let batch =
+                EndedBatch { processor: &pool.processor, guard: &guard, worker, is_ordered: lane.is_some() };
+            retry_delay = retry_delay.max(batch.settle(&mut slices, &Outcomes::Same(outcome, reason)));
         }
         if let Some((result, first)) = failure.zip(slices.front_mut()) {
             match pool.processor.process(first.first(), &guard, worker, result) {

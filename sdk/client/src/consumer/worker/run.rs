@@ -2,7 +2,7 @@
 
 use std::{
     any::Any,
-    collections::{BTreeMap, HashSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     num::NonZeroUsize,
     ops::RangeInclusive,
     sync::Arc,
@@ -11,6 +11,7 @@ use std::{
 
 use super::{
     batch_slice::{BatchSlice, Entry, Lane, QueuedMessage},
+    ended_batch::EndedBatch,
     lanes::{BatchSize, Lanes},
     limiter::Call,
     outcome_processor::{HandlerResult, NextAction, OutcomeProcessor},
@@ -281,45 +282,13 @@ impl WorkerRun {
         if !outputs.is_empty() {
             return self.defer_batch(&outcomes, outputs);
         }
-        if self.needs_isolation(&outcomes) {
-            self.slices = self.slices.iter().flat_map(BatchSlice::isolate).collect();
-            return;
-        }
-        let (mut failed, mut index) = (VecDeque::new(), 0);
-        let mut retried_keys = HashSet::new();
-        for slice in &self.slices {
-            for (nth, message) in slice.messages().enumerate() {
-                let mut left = slice.nth(nth);
-                let result = outcomes.of(index);
-                index += 1;
-                // The retry would overwrite the result of a later message of its key, so that one runs again.
-                let follows_retry = !retried_keys.is_empty() && retried_keys.contains(&slice.key_of(nth));
-                if follows_retry && result.0 == Outcome::Done {
-                    failed.push_back(left);
-                    continue;
-                }
-                match self.processor.process(message, guard, self.worker, result) {
-                    NextAction::Done => {}
-                    NextAction::Retry(delay) => {
-                        if self.lane.is_some() && slice.key_of(nth).is_some() {
-                            retried_keys.insert(slice.key_of(nth));
-                        }
-                        self.retry_delay = self.retry_delay.max(Some(delay));
-                        left.fail();
-                        failed.push_back(left);
-                    }
-                    NextAction::Publish(pending) => {
-                        left.set_dead_letter(pending);
-                        failed.push_back(left);
-                    }
-                }
-            }
-        }
-        if let Some((first, last)) = failed.front().zip(failed.back()) {
-            let offsets = first.first().offset()..=last.first().offset();
-            first.assignment().set_failed_batch(offsets, matches!(outcomes, Outcomes::Same(..)));
-        }
-        self.slices = failed;
+        let batch = EndedBatch {
+            processor: &self.processor,
+            guard,
+            worker: self.worker,
+            is_ordered: self.lane.is_some(),
+        };
+        self.retry_delay = self.retry_delay.max(batch.settle(&mut self.slices, &outcomes));
     }
 
     /// Stops at the first failure, because the outputs of later messages must not pass those of its retry.
@@ -332,17 +301,9 @@ impl WorkerRun {
                 return;
             }
         }
-    }
-
-    /// Returns `true` if the failure of a whole batch would take all its messages to the last step of the retry
-    /// policy. One bad message may have caused it, so each gets a call of its own first.
-    fn needs_isolation(&self, outcomes: &Outcomes) -> bool {
-        let Outcomes::Same(outcome, _) = outcomes else { return false };
-        if *outcome == Outcome::Done || self.messages().nth(1).is_none() {
-            return false;
+        if let (Outcomes::Same(..), Some(pending)) = (outcomes, &mut self.pending) {
+            pending.fail_together();
         }
-        matches!(outcome, Outcome::Permanent(_))
-            || self.messages().any(|message| self.processor.gives_up(message, outcome))
     }
 
     #[inline]
