@@ -91,6 +91,7 @@ async fn a_failed_call_sends_nothing_and_an_unsendable_output_is_permanent() {
     let billing = pipeline.zms.subscribe("billing").retry(policy).handle_blocking(|order: Delivery| {
         match number_of(&order) {
             5 => order.send("invoices", Message::new(vec![0; 2 << 20])),
+            7 if order.attempt() == 1 => order.send("invoices", Message::from(&order).partition(9)),
             _ => invoice(&order),
         }
         if number_of(&order) == 3 && order.attempt() < 3 { Outcome::Retry } else { Outcome::Done }

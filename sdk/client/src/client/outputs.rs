@@ -4,7 +4,8 @@
 //! fails them all. Three kinds do not, and are sent only when every earlier output has been acknowledged, and
 //! before any later one:
 //!
-//! - An output that is larger than any that its topic has taken, because a broker may reject it alone.
+//! - An output that is larger, or names a higher partition, than any that its topic has taken, because it may be
+//!   rejected alone.
 //! - An output that has to wait for the send buffer, because it would time out later than those before it.
 //! - The first output to a topic after a failure there, because the cause may end between two sends.
 
@@ -13,7 +14,7 @@ use std::{
     slice,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicI32, AtomicUsize, Ordering::Relaxed},
     },
 };
 
@@ -23,6 +24,7 @@ use tokio::{runtime::Handle, sync::oneshot};
 
 use crate::{
     consumer::{Output, OutputFailure, OutputSequence, OutputSink},
+    message::Message,
     producer::{Demand, Producer, Resolver, SendError, Sending},
 };
 
@@ -41,6 +43,16 @@ struct Destination {
     producer: Producer,
     /// The size of the largest of those outputs.
     largest: AtomicUsize,
+    /// The highest partition that one of them has named.
+    highest_partition: AtomicI32,
+}
+
+impl Destination {
+    fn has_taken_like(&self, message: &Message) -> bool {
+        let highest = self.highest_partition.load(Relaxed);
+        message.size() <= self.largest.load(Relaxed)
+            && message.partition.is_none_or(|partition| (0..=highest).contains(&partition))
+    }
 }
 
 struct Sequence {
@@ -96,7 +108,7 @@ impl Sequence {
         let last = self.in_flight.last().map(|(_, destination)| destination);
         let last = last.filter(|destination| destination.producer.topic() == topic.as_str()).cloned();
         let destination = last.or_else(|| self.shared.destinations.get(&topic).as_deref().cloned());
-        let Some(destination) = destination.filter(|it| message.size() <= it.largest.load(Relaxed)) else {
+        let Some(destination) = destination.filter(|it| it.has_taken_like(&message)) else {
             return Err(Output { topic, message });
         };
         let sending = destination.producer.offer(message).map_err(|message| Output { topic, message })?;
@@ -139,12 +151,14 @@ impl Shared {
                 Ok(resolved) => Producer::new(resolved),
                 Err(error) => return Err(SendError::unresolved(&topic, error, message)),
             };
-        let size = message.size();
+        let (size, partition) = (message.size(), message.partition);
         producer.send(message).await?;
         // The first producer belongs to the topic's lookup, which has ended now.
         if let Ok(producer) = self.resolver.resolve(&topic, Demand::Awaited).map(Producer::new) {
-            let new = || Arc::new(Destination { producer, largest: AtomicUsize::new(0) });
-            self.destinations.entry(topic).or_insert_with(new).largest.fetch_max(size, Relaxed);
+            let new = || Arc::new(Destination { producer, largest: 0.into(), highest_partition: 0.into() });
+            let destination = self.destinations.entry(topic).or_insert_with(new);
+            destination.largest.fetch_max(size, Relaxed);
+            destination.highest_partition.fetch_max(partition.unwrap_or(0), Relaxed);
         }
         Ok(())
     }
