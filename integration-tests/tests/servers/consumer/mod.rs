@@ -3,6 +3,7 @@
 mod assignments;
 #[cfg(target_os = "linux")]
 mod backlog;
+mod caught_up;
 mod crashes;
 mod group_settings;
 mod handlers;

@@ -116,7 +116,10 @@ impl LogEndWait {
     ) -> Option<Self> {
         let revision = client.revision();
         let wanted = match Mode::of(&driver.options.mode, route).ok()? {
-            Mode::Member => Some(client.states().keys().copied().collect()),
+            Mode::Member => {
+                client.share.request_check();
+                Some(client.states().keys().copied().collect())
+            }
             // Such a reader may not have discovered an added partition yet.
             Mode::ManualAssign(assign) => assign.partitions,
         };
@@ -167,7 +170,7 @@ impl LogEndWait {
                 .get(partition)
                 .is_some_and(|it| it.assignment.is_some() && it.paused != Some(PauseReason::Starting))
         };
-        partitions.iter().all(has_started) && client.watch_positions(offsets)
+        partitions.iter().all(has_started) && client.watch_positions(offsets) && client.share.is_final()
     }
 }
 

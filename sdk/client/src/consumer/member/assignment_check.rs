@@ -79,13 +79,23 @@ impl AssignmentCheck {
             self.suspicion = None;
             self.timer.reset(now + jittered(SETTLE_TIME));
         }
-        if let Some(partitions) = client.awaited_locks() {
+        let awaited_locks = client.awaited_locks();
+        let has_all_locks = awaited_locks.as_ref().is_some_and(Vec::is_empty);
+        if let Some(partitions) = awaited_locks {
             report_locks(assigned, partitions);
+        }
+        if assigned.share.begin_check(now) {
+            self.timer.not_later_than(now);
         }
         if !assigned.has_assignment() || !self.timer.is_due(now) {
             return;
         }
         let Poll::Ready(response) = client.poll_assignment_faults() else { return };
+        let is_complete = match &response {
+            Ok(Some(faults)) => Some(faults.unowned.is_empty()),
+            Ok(None) | Err(_) => has_all_locks.then_some(true),
+        };
+        let is_awaited = assigned.share.end_check(is_complete);
         let interval = match response {
             Ok(Some(faults)) if faults.unowned.is_empty() && !faults.has_other_topic => {
                 (self.suspicion, self.repairs) = (None, 0);
@@ -102,6 +112,7 @@ impl AssignmentCheck {
             Err(_) if has_errors => usual_interval(&clients.spec),
             Err(error) => return self.handle_failure(&error, assigned),
         };
+        let interval = if is_awaited { interval.min(SETTLE_TIME) } else { interval };
         self.timer.reset(Instant::now() + jittered(interval));
     }
 

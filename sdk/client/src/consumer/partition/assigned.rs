@@ -36,6 +36,7 @@ use super::{
     pauses::Pauses,
     release::PollLoop,
     replay::PendingReplays,
+    share::Share,
     standstill::Standstill,
     start_offset::{StartOffsetPolicy, start_offsets},
     stored_logs::StoredLogs,
@@ -163,6 +164,7 @@ pub(crate) struct AssignedPartitions {
     pub(crate) stored_offsets_problem: Mutex<Option<Cause>>,
     /// Set while partitions of the topic have no owner in the group, or while that cannot be checked.
     pub(crate) assignment_problem: Mutex<Option<Cause>>,
+    pub(crate) share: Share,
     /// Set while a client without a registry reads a topic that a migration has fenced.
     pub(crate) fence_problem: Mutex<Option<String>>,
     /// The deadline of each partition's latest assignment.
@@ -278,6 +280,7 @@ impl AssignedPartitions {
             stored: None,
             stored_offsets_problem: Mutex::default(),
             assignment_problem: Mutex::default(),
+            share: Share::default(),
             fence_problem: Mutex::default(),
             owned_until: Mutex::default(),
             drain_limit,

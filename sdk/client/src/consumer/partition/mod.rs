@@ -11,6 +11,7 @@ pub(crate) mod offset_reset;
 pub(crate) mod pauses;
 pub(crate) mod release;
 pub(crate) mod replay;
+pub(crate) mod share;
 pub(crate) mod standstill;
 pub(crate) mod start_offset;
 pub(crate) mod stored_logs;
