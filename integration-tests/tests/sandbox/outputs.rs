@@ -159,3 +159,20 @@ async fn a_failed_output_fails_the_whole_batch() {
     pipeline.finish(&billing.await.unwrap()).await;
     assert_eq!(pipeline.invoices.numbers().iter().sum::<usize>(), 5);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replayed_dead_letter_gives_the_ids_of_its_first_call() {
+    let pipeline = Pipeline::with_orders(1, 1).await;
+    pipeline.sandbox.failure_topics("billing").await.unwrap();
+    let subscriber = pipeline.zms.subscribe("billing").retry(RetryPolicy::until_permanent());
+    let billing = subscriber.handle_blocking(|order: Delivery| {
+        invoice(&order);
+        order.send("invoices", Message::new(vec![0; if order.offset() == 0 { 2 << 20 } else { 1 }]));
+    });
+    let (billing, letters) = (billing.await.unwrap(), Recorder::new());
+    letters.attach(pipeline.zms.standalone("dlq.billing")).await;
+    let letter = letters.at_least(1).await.remove(0);
+    pipeline.zms.send("orders", Message::from(&letter)).await.unwrap();
+    pipeline.finish(&billing).await;
+    assert_eq!((pipeline.invoices.count(), pipeline.ids().len()), (3, 2));
+}

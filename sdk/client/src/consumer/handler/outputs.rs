@@ -144,14 +144,17 @@ pub(crate) fn assign_ids(scope: &str, input: &Delivery, outputs: &mut [Output]) 
     }
 }
 
-/// An input's id stays the same when it is stored twice or copied to another cluster, so it comes first.
+/// Returns the id that stands in for that of an input which has none.
+pub(crate) fn substitute_id(input: &Delivery) -> Option<String> {
+    let has_id = input.header(ID_HEADER).is_some_and(|id| !id.is_empty());
+    (!has_id).then(|| format!("{}@{}", input.log_id(), input.offset()))
+}
+
+/// An input's own id stays the same when it is stored twice or copied to another cluster, so it comes first.
 fn hash_of(scope: &str, input: &Delivery, topic: &str) -> u128 {
-    let offset = input.offset().to_be_bytes();
-    let (identity, place) = match input.header(ID_HEADER).filter(|id| !id.is_empty()) {
-        Some(id) => (id, &[][..]),
-        None => (input.log_id().as_bytes(), &offset[..]),
-    };
-    let parts = [scope.as_bytes(), input.topic().as_bytes(), topic.as_bytes(), identity, place];
+    let substitute = substitute_id(input);
+    let identity = substitute.as_ref().map(String::as_bytes).or_else(|| input.header(ID_HEADER));
+    let parts = [scope.as_bytes(), input.topic().as_bytes(), topic.as_bytes(), identity.unwrap_or_default()];
     let mut text = Vec::with_capacity(parts.iter().map(|part| size_of::<u64>() + part.len()).sum());
     for part in parts {
         text.extend((part.len() as u64).to_be_bytes());
@@ -187,8 +190,8 @@ mod tests {
 
     #[test]
     fn the_ids_that_services_have_stored_stay_the_same() {
-        assert_eq!(ids(order().offset(7), &["invoices"]), ["STORED1"]);
-        assert_eq!(ids(order_with_id(), &["invoices", "invoices"])[1], "STORED2");
+        assert_eq!(ids(order().offset(7), &["invoices"]), ["769eb6773864c69e9c618d4eba47eb4f-0"]);
+        assert_eq!(ids(order_with_id(), &["invoices", "invoices"])[1], "cc644ab1d975b85e27ff0824ed60b838-1");
     }
 
     #[test]

@@ -17,6 +17,7 @@ use crate::{
         handler::{
             dead_letter::{DeadLetter, DeadLetterCallback, DeadLetterError, DeadLetterSink},
             delivery::Delivery,
+            outputs::substitute_id,
             retry_policy::{DEAD_LETTER_PREFIX, RetryPolicy},
             stored_retry::NextAttempt,
         },
@@ -45,6 +46,8 @@ pub(crate) struct DeadLetterAttempt<'a> {
     pub(crate) failures: u32,
     /// Set if the message goes to the retry topic.
     pub(crate) retry: Option<NextAttempt>,
+    /// The subscription's handler has sent outputs.
+    pub(crate) may_have_outputs: bool,
 }
 
 impl DeadLetterAttempt<'_> {
@@ -106,7 +109,11 @@ impl DeadLetterPublisher {
             let reason = excerpt(attempt.reason);
             log_of!(warn, attempt.delivery, to = %topic, reason, not_logged, "sending the message to the dead-letter topic");
         }
-        let letter = DeadLetter::new(topic, attempt.delivery, attempt.reason);
+        let mut letter = DeadLetter::new(topic, attempt.delivery, attempt.reason);
+        // Some outputs may be stored already, and those of a replay must get the same ids.
+        if let Some(id) = substitute_id(attempt.delivery).filter(|_| attempt.may_have_outputs) {
+            letter.message = letter.message.id(id);
+        }
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| sink.bury(letter, done))) {
             // Unwinding dropped the callback, which reported the failure.
             warn!(group = %attempt.delivery.group(), panic = panic_message(panic), "the dead-letter sink panicked");
@@ -168,7 +175,7 @@ const NO_SINK: &str = "no dead-letter sink: this subscription was created withou
 
 /// Describes a failed attempt for `Subscription::inspect`.
 pub(crate) fn describe_failure(attempt: &DeadLetterAttempt<'_>, failure: &DeadLetterError) -> FailingRecord {
-    let DeadLetterAttempt { delivery, reason, failures, retry } = attempt;
+    let DeadLetterAttempt { delivery, reason, failures, retry, .. } = attempt;
     let what = if retry.is_some() { "not stored in the retry topic" } else { "not dead-lettered" };
     let reason = format!(
         "{what} ({}): {failure}. The handler's failure: {reason}",

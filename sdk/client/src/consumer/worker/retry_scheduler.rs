@@ -169,7 +169,9 @@ impl InFlightDeadLetter {
         self.guard.begin_publishing();
         let delivery = self.message.first().delivery();
         let PendingDeadLetter { reason, failures, retry } = PendingDeadLetter::clone(&self.dead_letter);
-        let attempt = DeadLetterAttempt { delivery: &delivery, reason: &reason, failures, retry };
+        let may_have_outputs = pool.processor.outputs.is_used();
+        let attempt =
+            DeadLetterAttempt { delivery: &delivery, reason: &reason, failures, retry, may_have_outputs };
         let callback_pool = Arc::clone(pool);
         pool.processor.publisher.publish(&attempt, move |result| self.finish(&callback_pool, result));
     }
@@ -183,6 +185,7 @@ impl InFlightDeadLetter {
             reason: &dead_letter.reason,
             failures: dead_letter.failures,
             retry: dead_letter.retry,
+            may_have_outputs: pool.processor.outputs.is_used(),
         };
         let mut publish_delay = pool.processor.process_dead_letter(message.first(), &guard, &attempt, result);
         let is_move = attempt.is_move();
