@@ -15,6 +15,7 @@ use crate::{
     context::{Context, NO_REGISTRY},
     error::CommandError,
     ops::{brokers::Brokers, failure_topics::letters::journal},
+    pattern::has_wildcard,
 };
 
 const SUPPORTED: &str = "With only ZMS_KAFKA, these commands work: topic create, topic tail, produce, \
@@ -33,7 +34,11 @@ pub(crate) async fn prepare(context: &Context, matches: &ArgMatches) -> Result<(
             add_retry_reader(admin, invocation.group("name")).await
         }
         "group lag" => {
+            invocation.allow_only(&["name"])?;
             let group = invocation.group("name");
+            if has_wildcard(group.as_str()) {
+                return Err(CommandError::Usage(format!("a pattern needs a registry, and {NO_REGISTRY}")));
+            }
             if !add_group(context, admin, group).await? {
                 return Err(CommandError::Missing(format!("group {group} has neither members nor offsets")));
             }

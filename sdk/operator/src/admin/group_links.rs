@@ -80,6 +80,8 @@ impl Admin {
     async fn default_dead_letter_topic(&self, group: &GroupName) -> Result<Option<TopicName>, AdminError> {
         let Ok(topic) = TopicName::new(format!("{DEAD_LETTER_PREFIX}{group}")) else { return Ok(None) };
         match self.topic(&topic).await {
+            // Without a registry, every name has an entry.
+            Ok(entry) if zms_core::metadata::unregistered::is_cluster(&entry.cluster) => Ok(None),
             Ok(_) | Err(AdminError::Unreadable(_)) => Ok(Some(topic)),
             Err(AdminError::Missing { .. }) => Ok(None),
             Err(error) => Err(error),

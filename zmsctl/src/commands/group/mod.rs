@@ -233,6 +233,15 @@ impl AddArgs {
             }
         }
         let group = admin.add_group(name, format, first, fill).await?;
+        if !context.has_registry() {
+            // The entry ends with the command, and only the topics stay.
+            let (retries, dead_letters) = (group.retry_topic.as_ref(), group.dead_letter_topic.as_ref());
+            return Ok(View::One(json!({
+                "name": name.as_str(),
+                "retryTopic": retries.map(TopicName::as_str),
+                "deadLetterTopic": dead_letters.map(TopicName::as_str),
+            })));
+        }
         warnings::create_group_on_brokers(admin, name, &group, context.timeout()).await;
         java_warnings::note_for_new_group(admin, &group).await;
         java_entries::warn(admin, [EntryName::Group(self.name.clone())]).await;

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use zms_core::metadata::unregistered;
 use zms_core::zmsctl;
 use zms_sdk_client::{
     ClusterName, TopicName,
@@ -54,6 +55,9 @@ fn create_new(
         _ => failed(error),
     })?;
     let exists = |details: &str| {
+        if unregistered::is_cluster(cluster) {
+            return CommandError::Exists(format!("topic {name} already exists{details}"));
+        }
         CommandError::Exists(format!(
             "topic {name} already exists on cluster {cluster}{details}; if it is not in the registry, `{}` \
              registers it",
