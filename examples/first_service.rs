@@ -25,7 +25,8 @@ struct Billing {
 }
 
 impl Billing {
-    /// A permanent error makes the order a dead letter. Any other error, such as a database outage, is retried.
+    /// A permanent error makes the order a dead letter. Any other error, such as a database outage, is
+    /// retried.
     async fn bill(&self, order: Json<Order>, delivery: Delivery) -> Result<(), Error> {
         if order.cents == 0 {
             return Err(PermanentError::new(format!("order {} has no amount", order.id)).into());

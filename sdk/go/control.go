@@ -168,8 +168,8 @@ func (c *Client) Seek(ctx context.Context, group, topic string, partition int32,
 }
 
 // CaughtUp waits until this client's consumer of a group has handled every message that its partitions had at
-// this call. That includes those on clusters that the topic has left. It first waits for the consumer to start,
-// and returns its error if it has ended.
+// this call. That includes those on clusters that the topic has left. It first waits for the consumer to
+// start, and returns its error if it has ended.
 func (c *Client) CaughtUp(ctx context.Context, group string) error {
 	if err := c.running.await(ctx, group); err != nil {
 		return err

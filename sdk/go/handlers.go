@@ -17,8 +17,8 @@ type Handlers map[string]Handler
 // TypedHandler is a [Handler] that also gets the decoded message.
 type TypedHandler[T any] func(ctx context.Context, message T, delivery *Delivery) error
 
-// ConsumeTopics is like [Client.Consume], with a handler for each topic. The consumer reads only these topics,
-// and its group's entry must have them all.
+// ConsumeTopics is like [Client.Consume], with a handler for each topic. The consumer reads only these
+// topics, and its group's entry must have them all.
 func (c *Client) ConsumeTopics(ctx context.Context, group string, handlers Handlers, options ...ConsumeOption) error {
 	if len(handlers) == 0 {
 		return errNoHandler

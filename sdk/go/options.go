@@ -68,8 +68,8 @@ func Unordered() ConsumeOption { return consumeOption("ordering", "unordered") }
 // 5. Without [ThenDeadLetter] or [ThenSkip], that step is to keep retrying.
 func Attempts(count int) ConsumeOption { return consumeOption("attempts", strconv.Itoa(count)) }
 
-// UntilPermanent is the retry policy that suits most services. Only a [Permanent] error makes a dead letter. Any
-// other, such as a database outage, is retried until it ends, 100 ms to 5 s apart.
+// UntilPermanent is the retry policy that suits most services. Only a [Permanent] error makes a dead letter.
+// Any other, such as a database outage, is retried until it ends, 100 ms to 5 s apart.
 func UntilPermanent() ConsumeOption { return consumeOption("until_permanent", "true") }
 
 // Backoff sets the delay after the first failure, which doubles up to limit.

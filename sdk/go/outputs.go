@@ -15,15 +15,16 @@ type Output struct {
 	Message Message
 }
 
-// Send sends a message as an output of this delivery, once the handler has succeeded. It does not block, and it
-// copies the message. The context gives the output its trace.
+// Send sends a message as an output of this delivery, once the handler has succeeded. It does not block, and
+// it copies the message. The context gives the output its trace.
 //
-// The delivery counts as done only when the brokers have acknowledged its outputs, and a failed send fails the
-// call. The partition's next calls do not wait for that, so they are repeated after such a failure. Outputs are
-// stored in the order of their inputs. One without an ID gets one that is the same in a repeated call.
+// The delivery counts as done only when the brokers have acknowledged its outputs, and a failed send fails
+// the call. The partition's next calls do not wait for that, so they are repeated after such a failure.
+// Outputs are stored in the order of their inputs. One without an ID gets one that is the same in a repeated
+// call.
 //
-// Call it before the handler returns. A later output is not sent, and the client logs an error. A consumer with
-// [StartOffsets] has no outputs, so the attempt fails there.
+// Call it before the handler returns. A later output is not sent, and the client logs an error. A consumer
+// with [StartOffsets] has no outputs, so the attempt fails there.
 func (d *Delivery) Send(ctx context.Context, topic string, message Message) {
 	if d.call.outbox != nil {
 		d.call.send(ctx, topic, message)

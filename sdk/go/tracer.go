@@ -12,8 +12,8 @@ import (
 // Tracer observes sends and handler calls. The module zmsotel implements it with OpenTelemetry, so that this
 // one needs no dependency. Its methods and their results must not block.
 //
-// If it also has a method ContinueTrace(context.Context, *Message), that sets the trace headers of each output of
-// a handler. Otherwise an output has those of its input.
+// If it also has a method ContinueTrace(context.Context, *Message), that sets the trace headers of each
+// output of a handler. Otherwise an output has those of its input.
 type Tracer interface {
 	// StartSend may append headers to the message. It returns the function that gets the result.
 	StartSend(ctx context.Context, topic string, message *Message) (end func(Receipt, error))

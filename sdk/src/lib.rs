@@ -27,8 +27,8 @@
 //! subscriptions, which run until then. The SDK creates no topics. With a registry, an operator must also register each
 //! topic and group.
 //!
-//! [`Subscriber`] has the options, and handlers for batches and blocking code. [`consumer::Handlers`] has those
-//! that borrow the service's state.
+//! [`Subscriber`] has the options, and handlers for batches and blocking code. [`consumer::Handlers`] has
+//! those that borrow the service's state.
 //!
 //! # Guarantees
 //!

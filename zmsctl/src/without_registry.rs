@@ -1,7 +1,7 @@
 //! The commands that work with only `ZMS_KAFKA`.
 //!
-//! They run unchanged on a registry in memory. This module first gives that the entries which the brokers imply,
-//! and refuses each command and option whose effect would be lost with it.
+//! They run unchanged on a registry in memory. This module first gives that the entries which the brokers
+//! imply, and refuses each command and option whose effect would be lost with it.
 
 use std::collections::BTreeSet;
 
@@ -94,7 +94,8 @@ async fn add_retry_reader(admin: &Admin, group: &GroupName) -> Result<(), Comman
     Ok(())
 }
 
-/// Writes the entry of a group, with the topics that the brokers know it for. Returns `false` if there are none.
+/// Writes the entry of a group, with the topics that the brokers know it for. Returns `false` if there are
+/// none.
 async fn add_group(context: &Context, admin: &Admin, name: &GroupName) -> Result<bool, CommandError> {
     let brokers = Brokers::connect(admin, &unregistered::cluster(), context.timeout()).await?;
     let group = brokers.group(name.as_str()).await?;

@@ -285,7 +285,8 @@ fn a_distant_standby_with_tls_and_scram_protects_its_topic() {
     ));
     deployment.create(&source, "--cluster a --register");
     let topic = Protected::on(deployment);
-    // The round trips to the standby take half of `LIMIT`, and one slow probe makes the controller wait longer.
+    // The round trips to the standby take half of `LIMIT`, and one slow probe makes the controller wait
+    // longer.
     source.kill();
     await_that("the standby has a message", || topic.messages_on_standby(&topic.deployment.topic) > 0);
     let log = topic.controller.stop().stderr;

@@ -14,8 +14,8 @@ use crate::{
 };
 
 /// Joins `group`. `settings` are those of the `[consumer]` section, and `batch`, `batch_wait`, `broadcast`,
-/// `consume_from`, `instance_id`, `timeout`, `until_permanent` and any number of `tag`. Each `handler` names a
-/// topic that has its own. Each `callback` names one whose calls go to `start_call`: `on_assignment` or
+/// `consume_from`, `instance_id`, `timeout`, `until_permanent` and any number of `tag`. Each `handler` names
+/// a topic that has its own. Each `callback` names one whose calls go to `start_call`: `on_assignment` or
 /// `start_offsets`.
 ///
 /// # Errors

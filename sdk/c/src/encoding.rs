@@ -100,7 +100,8 @@ pub(crate) fn message(mut buffer: &[u8]) -> Result<(&str, Message), Failure> {
     Ok((topic, if id.is_empty() { message } else { message.id(id) }))
 }
 
-/// Decodes the outputs of a call, each as the index of its delivery and a field with a message, and sends them.
+/// Decodes the outputs of a call, each as the index of its delivery and a field with a message, and sends
+/// them.
 pub(crate) fn send_outputs(mut buffer: &[u8], deliveries: &[Delivery]) -> Result<(), Failure> {
     while buffer.has_remaining() {
         let index = usize::try_from(buffer.get_i64_le()).expect("the module counts from 0");

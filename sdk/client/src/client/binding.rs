@@ -234,8 +234,8 @@ impl Zms {
     }
 }
 
-/// Checks that the topics which a subscription names, if any, are in its group's entry. It may leave some out,
-/// because two versions of a service run side by side while the group gains or loses a topic.
+/// Checks that the topics which a subscription names, if any, are in its group's entry. It may leave some
+/// out, because two versions of a service run side by side while the group gains or loses a topic.
 fn check_agreement(
     group: &GroupName,
     named: &BTreeSet<TopicName>,

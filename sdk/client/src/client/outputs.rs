@@ -1,11 +1,11 @@
 //! Sends the outputs of handlers through the handle's producers, so that none passes one that fails.
 //!
-//! Outputs that are in flight together usually share their fate: they are stored, or an outage or a missing right
-//! fails them all. Three kinds do not, and are sent only when every earlier output has been acknowledged, and
-//! before any later one:
+//! Outputs that are in flight together usually share their fate: they are stored, or an outage or a missing
+//! right fails them all. Three kinds do not, and are sent only when every earlier output has been
+//! acknowledged, and before any later one:
 //!
-//! - An output that is larger, or names a higher partition, than any that its topic has taken, because it may be
-//!   rejected alone.
+//! - An output that is larger, or names a higher partition, than any that its topic has taken, because it may
+//!   be rejected alone.
 //! - An output that has to wait for the send buffer, because it would time out later than those before it.
 //! - The first output to a topic after a failure there, because the cause may end between two sends.
 

@@ -62,8 +62,8 @@ impl Zms {
         }
     }
 
-    /// Like [`send_with`](Self::send_with), but keeps the message until its topic has a route. Dropping the future
-    /// therefore withdraws a send to a topic that does not exist.
+    /// Like [`send_with`](Self::send_with), but keeps the message until its topic has a route. Dropping the
+    /// future therefore withdraws a send to a topic that does not exist.
     #[doc(hidden)]
     pub async fn send_when_routed(
         &self,

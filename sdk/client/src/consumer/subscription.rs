@@ -98,9 +98,9 @@ impl Subscription {
     /// those on the clusters that the topic has left. The partitions of a group's member are those that it is
     /// assigned, so read a whole table [standalone](crate::Zms::standalone) or by broadcast.
     ///
-    /// A message counts once it is done, skipped, or stored in the retry or dead-letter topic. The call opens a
-    /// connection to ask the brokers for their end offsets. It waits for a transaction that is open at that time,
-    /// for an unreachable cluster, and for the end of a failover, so consider a timeout.
+    /// A message counts once it is done, skipped, or stored in the retry or dead-letter topic. The call opens
+    /// a connection to ask the brokers for their end offsets. It waits for a transaction that is open at that
+    /// time, for an unreachable cluster, and for the end of a failover, so consider a timeout.
     ///
     /// This method is cancel safe.
     ///

@@ -246,8 +246,8 @@ pub trait ConsumerClient: ConsumerControl + Send {
     /// partition, because the lag and the health rest on it. Does not block.
     fn known_end(&self, partition: i32) -> Option<i64>;
 
-    /// The partitions of the member's share for whose locks it has waited unusually long. `None` if the brokers
-    /// have no locks. Does not block.
+    /// The partitions of the member's share for whose locks it has waited unusually long. `None` if the
+    /// brokers have no locks. Does not block.
     fn awaited_locks(&self) -> Option<Vec<i32>> {
         None
     }

@@ -37,7 +37,8 @@ pub struct Message {
     pub(crate) forwarded: Forwarded,
 }
 
-/// Whether a message is an unchanged copy of a delivery. The brokers do not see that, so comparisons ignore it.
+/// Whether a message is an unchanged copy of a delivery. The brokers do not see that, so comparisons ignore
+/// it.
 #[derive(Debug, Clone, Copy, Default, Eq)]
 pub(crate) struct Forwarded(pub(crate) bool);
 

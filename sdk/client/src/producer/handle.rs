@@ -131,7 +131,8 @@ impl Producer {
         self.stage(message).or_else(|message| self.try_send_alone(message))
     }
 
-    /// Like [`try_send`](Self::try_send), for a caller that will wait for memory. A full buffer is no failure.
+    /// Like [`try_send`](Self::try_send), for a caller that will wait for memory. A full buffer is no
+    /// failure.
     #[expect(clippy::result_large_err, reason = "a refused message goes back to its owner")]
     pub(crate) fn offer(&self, message: Message) -> Result<Sending, Message> {
         self.stage(message).or_else(|message| match self.try_acquire(footprint(&message)) {

@@ -6,8 +6,8 @@ use zms_core::metadata::name::TopicName;
 #[derive(Debug, Clone)]
 pub(crate) struct TopicShare {
     pub(crate) topic: TopicName,
-    /// The group's topics when the subscription started. `None` if it names its own, so that a restart would not
-    /// change them.
+    /// The group's topics when the subscription started. `None` if it names its own, so that a restart would
+    /// not change them.
     pub(crate) all: Option<Vec<TopicName>>,
 }
 

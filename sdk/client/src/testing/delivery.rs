@@ -122,8 +122,8 @@ pub fn batch(deliveries: impl IntoIterator<Item = Delivery>) -> Batch {
     Batch(deliveries)
 }
 
-/// Takes the topics and the messages that a handler has [sent](Delivery::send) for this delivery or a clone of
-/// it, with their ids.
+/// Takes the topics and the messages that a handler has [sent](Delivery::send) for this delivery or a clone
+/// of it, with their ids.
 ///
 /// ```
 /// use zms_sdk::{Delivery, Message, testing::{self, DeliveryBuilder}};

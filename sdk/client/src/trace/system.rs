@@ -1,7 +1,7 @@
 //! The messaging system of each cluster.
 //!
-//! A receipt and a delivery name only their cluster, and the tracers of Go and Python see nothing else. The table
-//! is therefore that of the process. The registries' clusters bound it.
+//! A receipt and a delivery name only their cluster, and the tracers of Go and Python see nothing else. The
+//! table is therefore that of the process. The registries' clusters bound it.
 
 use std::{collections::BTreeMap, sync::Arc};
 

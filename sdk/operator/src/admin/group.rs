@@ -75,8 +75,8 @@ impl Admin {
     /// [`AdminError::Missing`] if the group, its topic or its cluster does not exist; [`AdminError::Moving`] if it
     /// would change the topic, cluster, gray release, retry topic or dead-letter topic during a migration;
     /// [`AdminError::Invalid`]. Unless forced, [`AdminError::InUse`] if it would remove a topic that
-    /// a connected member reads, or keep the group from reading another's retries, and [`AdminError::Misplaced`]
-    /// if the cluster is not the topic's.
+    /// a connected member reads, or keep the group from reading another's retries, and
+    /// [`AdminError::Misplaced`] if the cluster is not the topic's.
     pub async fn set_group(
         &self,
         name: &GroupName,

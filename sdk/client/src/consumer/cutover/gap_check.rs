@@ -43,7 +43,8 @@ impl GapCheck {
         Self { delay, idle: None, query: None }
     }
 
-    /// Applies the result of a check that has ended, or starts one that is due. Returns why a check has failed.
+    /// Applies the result of a check that has ended, or starts one that is due. Returns why a check has
+    /// failed.
     pub(super) fn poll(
         &mut self,
         driver: &ClientDriver,

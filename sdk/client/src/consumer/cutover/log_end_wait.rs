@@ -1,7 +1,7 @@
 //! Finds out when a reader has caught up.
 //!
-//! The end offsets that a client knows can be seconds old, so each wait asks the brokers. A reader that has former
-//! stays to read does not run this wait before it has finished them.
+//! The end offsets that a client knows can be seconds old, so each wait asks the brokers. A reader that has
+//! former stays to read does not run this wait before it has finished them.
 
 use std::{
     collections::BTreeSet,
@@ -34,8 +34,8 @@ use crate::{
 };
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// The fetches pass transaction markers by themselves, so the check is needed only for a compacted end. It opens
-/// a client, and would repeat that for as long as a transaction is open.
+/// The fetches pass transaction markers by themselves, so the check is needed only for a compacted end. It
+/// opens a client, and would repeat that for as long as a transaction is open.
 const GAP_CHECK_DELAY: Duration = Duration::from_secs(2);
 
 /// The wait of one client and one assignment for the offsets at which its partitions ended after a request.

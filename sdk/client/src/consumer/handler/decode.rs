@@ -8,8 +8,8 @@ use super::{delivery::Delivery, permanent::PermanentError};
 
 /// A type of message that a handler of [`Handlers`](crate::consumer::Handlers) can take.
 ///
-/// [`Json`] decodes JSON, `Option` accepts tombstones too, and `()` decodes nothing. Implement it for any other
-/// format, such as Protobuf:
+/// [`Json`] decodes JSON, `Option` accepts tombstones too, and `()` decodes nothing. Implement it for any
+/// other format, such as Protobuf:
 ///
 /// ```
 /// use zms_sdk::{Delivery, consumer::{Decode, PermanentError}};

@@ -6,8 +6,8 @@ use crate::message::{Forwarded, Header, Message};
 impl From<&Delivery> for Message {
     /// Creates a message with the same key, payload and headers. A null value stays null.
     ///
-    /// The message keeps the original's [id](Message::id) only while you change nothing but its timestamp, because a
-    /// consumer would otherwise drop it as a duplicate of any other message from the same original.
+    /// The message keeps the original's [id](Message::id) only while you change nothing but its timestamp,
+    /// because a consumer would otherwise drop it as a duplicate of any other message from the same original.
     ///
     /// The headers include `traceparent`, so the message stays in the original's trace. The partition is not kept, because
     /// another topic may not have it. Nor is the timestamp, because retention could then delete an old message at once. Set

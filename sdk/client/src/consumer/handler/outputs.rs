@@ -33,7 +33,8 @@ pub(crate) trait OutputSink: Send + Sync {
 }
 
 pub(crate) trait OutputSequence: Send {
-    /// Sends an output at once if it can, and otherwise keeps it for [`finish`](Self::finish). Does not block.
+    /// Sends an output at once if it can, and otherwise keeps it for [`finish`](Self::finish). Does not
+    /// block.
     fn push(&mut self, output: Output);
 
     /// Returns `true` if it keeps an output, which the send buffer therefore does not bound.
@@ -98,13 +99,13 @@ impl Outbox {
 impl Delivery {
     /// Sends `message` as an output of this delivery, once the handler has succeeded. Does not block.
     ///
-    /// The delivery counts as done only when the brokers have acknowledged its outputs, and a failed send fails
-    /// the call. The partition's next calls do not wait for that, so they are repeated after such a failure.
-    /// Outputs are stored in the order of their inputs, and continue the handler's trace.
+    /// The delivery counts as done only when the brokers have acknowledged its outputs, and a failed send
+    /// fails the call. The partition's next calls do not wait for that, so they are repeated after such a
+    /// failure. Outputs are stored in the order of their inputs, and continue the handler's trace.
     ///
-    /// An output without an [id](Message::id) of its own gets one that follows from the group, this delivery, the
-    /// topic, and the number of earlier outputs to that topic. A repeated call that sends in the same order
-    /// therefore gives the same ids, and a consumer can drop the duplicates.
+    /// An output without an [id](Message::id) of its own gets one that follows from the group, this delivery,
+    /// the topic, and the number of earlier outputs to that topic. A repeated call that sends in the same
+    /// order therefore gives the same ids, and a consumer can drop the duplicates.
     ///
     /// Call this before the handler returns. A later output is not sent, and the SDK logs an error. A
     /// [stream](crate::Subscriber::stream) and a subscription with
@@ -127,7 +128,8 @@ impl Delivery {
 /// Gives an id to each output of `input` that has none. `scope` names whoever has handled the input, because
 /// two groups make different outputs of it.
 ///
-/// Services keep these ids in their databases, so a later release must derive the same text from the same facts.
+/// Services keep these ids in their databases, so a later release must derive the same text from the same
+/// facts.
 pub(crate) fn assign_ids(scope: &str, input: &Delivery, outputs: &mut [Output]) {
     let mut counts: Vec<(u128, usize)> = Vec::new();
     for Output { topic, message } in outputs {

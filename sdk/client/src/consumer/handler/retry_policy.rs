@@ -96,7 +96,8 @@ impl RetryPolicy {
     }
 
     /// Creates the policy that suits most services. Only a [permanent error](crate::consumer::PermanentError)
-    /// makes a dead letter. Any other, such as a database outage, is retried until it ends, 100 ms to 5 s apart.
+    /// makes a dead letter. Any other, such as a database outage, is retried until it ends, 100 ms to 5 s
+    /// apart.
     pub const fn until_permanent() -> Self {
         let mut policy = Self::new();
         (policy.attempts, policy.max_backoff) = (u32::MAX, Duration::from_secs(5));

@@ -1,13 +1,14 @@
 //! Tells a wait to catch up whether the member has all partitions that it will get.
 //!
-//! A cooperative rebalance has two rounds. After the first, a new member has none of the partitions that others
-//! are giving up, and would seem to have caught up.
+//! A cooperative rebalance has two rounds. After the first, a new member has none of the partitions that
+//! others are giving up, and would seem to have caught up.
 
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// Some brokers never describe a group, so the member's own assignment counts after this time without an answer.
+/// Some brokers never describe a group, so the member's own assignment counts after this time without an
+/// answer.
 const UNKNOWN_LIMIT: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
@@ -42,7 +43,8 @@ impl Share {
         is_requested
     }
 
-    /// Records whether every partition has an owner, if that is known. Returns `true` if another check is needed.
+    /// Records whether every partition has an owner, if that is known. Returns `true` if another check is
+    /// needed.
     pub(crate) fn end_check(&self, is_complete: Option<bool>) -> bool {
         let mut state = self.0.lock();
         if let State::Checking(since) = *state {

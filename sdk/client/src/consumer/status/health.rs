@@ -74,8 +74,8 @@ pub enum Cause {
         /// of the retry topic instead.
         partitions: Vec<i32>,
     },
-    /// The subscription is [ready only once it has caught up](crate::Subscriber::ready_when_caught_up), and has
-    /// not yet.
+    /// The subscription is [ready only once it has caught up](crate::Subscriber::ready_when_caught_up), and
+    /// has not yet.
     CatchingUp,
     /// The dead-letter topic is not registered, so a message that fails would block. Or the group's entry has
     /// named another one since the subscription started.

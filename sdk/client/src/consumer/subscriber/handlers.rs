@@ -26,9 +26,9 @@ use crate::consumer::{
 
 /// Builder for a subscription whose handlers borrow a state of type `S`. [`Subscriber::state`] creates it.
 ///
-/// A handler is an async function or closure of `&S`, a [message type](Decode) and the [`Delivery`]. A closure must
-/// capture nothing, so put whatever it needs into the state. Calls run concurrently, so a state that changes
-/// needs a lock.
+/// A handler is an async function or closure of `&S`, a [message type](Decode) and the [`Delivery`]. A
+/// closure must capture nothing, so put whatever it needs into the state. Calls run concurrently, so a state
+/// that changes needs a lock.
 ///
 /// ```no_run
 /// use zms_sdk::{Delivery, Json};

@@ -45,9 +45,9 @@ use super::{
 use crate::{engine::Engine, util::timeout::bounded};
 
 /// The future that starts a subscription.
-// That of an `async fn` would have the handler in its type, and the compiler would then report a wrong handler
-// three times. An error about a handler's arguments quotes the line of its bound, so a comment there gives the
-// advice.
+// That of an `async fn` would have the handler in its type, and the compiler would then report a wrong
+// handler three times. An error about a handler's arguments quotes the line of its bound, so a comment there
+// gives the advice.
 pub type Starting = Pin<Box<dyn Future<Output = Result<Subscription, SubscribeError>> + Send>>;
 
 /// Builder for a subscription. Set any options, then start it with one of the `handle` methods.
@@ -175,8 +175,8 @@ impl Subscriber {
         self
     }
 
-    /// Makes the subscription ready only once it has [caught up](Subscription::caught_up) for the first time. That
-    /// applies to [`Subscription::ready`] and to the health. Default: `false`, or
+    /// Makes the subscription ready only once it has [caught up](Subscription::caught_up) for the first time.
+    /// That applies to [`Subscription::ready`] and to the health. Default: `false`, or
     /// `ZMS_CONSUMER_READY_WHEN_CAUGHT_UP`.
     #[must_use]
     pub fn ready_when_caught_up(mut self, enabled: bool) -> Self {

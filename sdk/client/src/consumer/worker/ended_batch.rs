@@ -66,8 +66,8 @@ impl EndedBatch<'_> {
         retry_delay
     }
 
-    /// Returns `true` if the failure of a whole batch would take all its messages to the last step of the retry
-    /// policy. One bad message may have caused it, so each gets a call of its own first.
+    /// Returns `true` if the failure of a whole batch would take all its messages to the last step of the
+    /// retry policy. One bad message may have caused it, so each gets a call of its own first.
     fn needs_isolation(&self, slices: &VecDeque<BatchSlice>, outcomes: &Outcomes) -> bool {
         let messages = || slices.iter().flat_map(BatchSlice::messages);
         let Outcomes::Same(outcome, _) = outcomes else { return false };

@@ -1,8 +1,8 @@
 //! The calls of a run that have returned, and whose outputs await their acknowledgement.
 //!
 //! A run goes on calling the handler while those outputs are in flight. When it ends, its lane stays running
-//! without a worker until they have their results. If one has failed, its call fails, and the later calls of the
-//! run return to the lane as if they had not been made.
+//! without a worker until they have their results. If one has failed, its call fails, and the later calls of
+//! the run return to the lane as if they had not been made.
 
 use std::{
     collections::VecDeque,
@@ -121,8 +121,9 @@ impl PendingCalls {
         self.calls.failure.is_some() || self.sequence.has_unsent()
     }
 
-    /// Takes over what the run has left, and settles the calls in the background. If outputs are still outside
-    /// the send buffer, this returns a signal that the worker must await, so that it does not make more.
+    /// Takes over what the run has left, and settles the calls in the background. If outputs are still
+    /// outside the send buffer, this returns a signal that the worker must await, so that it does not make
+    /// more.
     pub(super) fn settle_later(
         self,
         pool: &Arc<PoolState>,

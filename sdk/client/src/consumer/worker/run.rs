@@ -34,8 +34,8 @@ use crate::consumer::{
 /// slow handlers too. Changing the partition takes microseconds.
 const TURN_TIME: Duration = Duration::from_millis(100);
 
-/// The most messages in a partition's turn if the handler has outputs. The partition then waits for one round trip
-/// after each turn, so the usual 64 would limit it to 30,000 messages a second with a broker 2 ms away.
+/// The most messages in a partition's turn if the handler has outputs. The partition then waits for one round
+/// trip after each turn, so the usual 64 would limit it to 30,000 messages a second with a broker 2 ms away.
 const LONG_TURN: NonZeroUsize = NonZeroUsize::new(2048).unwrap();
 
 /// The return value or the panic of a handler call.

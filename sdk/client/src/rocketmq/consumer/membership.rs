@@ -37,7 +37,8 @@ const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration:
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);
 /// Keeps an unresponsive broker from delaying the renewal of the other brokers' locks.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3);
-/// The wait for a lock after which the member logs and reports it, and counts as joined without its partitions.
+/// The wait for a lock after which the member logs and reports it, and counts as joined without its
+/// partitions.
 const SLOW_HANDOVER: Duration = Duration::from_secs(10);
 /// The wait for a lock after which the member reports an error. That of a crashed member has expired by then.
 const STUCK_HANDOVER: Duration = Duration::from_secs(70);
