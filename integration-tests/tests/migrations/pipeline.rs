@@ -52,7 +52,7 @@ impl Campaign {
         self.start("pipeline", ["$T", "$T-items"].map(|name| self.fixture.expand(name)))
     }
 
-    fn start_booker(&self) -> Background {
+    fn start_bookkeeper(&self) -> Background {
         let database = self.directory.path().join("db").display().to_string();
         self.start("exactly_once", [database, self.fixture.expand("$T-items")])
     }
@@ -98,8 +98,8 @@ fn a_pipeline_of_two_stages_books_each_item_once() {
         block_on(Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect()).unwrap();
     let campaign = Campaign { fixture, directory: TempDir::new().unwrap(), sent: Arc::default() };
     let traffic = campaign.start_traffic(&zms);
-    let (_steady, mut splitter, mut booker) =
-        (campaign.start_splitter(), campaign.start_splitter(), campaign.start_booker());
+    let (_steady, mut splitter, mut bookkeeper) =
+        (campaign.start_splitter(), campaign.start_splitter(), campaign.start_bookkeeper());
     campaign.await_progress("the start");
     campaign.start_splitter().stop().expect(0);
     campaign.await_progress("two rebalances");
@@ -112,8 +112,8 @@ fn a_pipeline_of_two_stages_books_each_item_once() {
         campaign.await_progress("a crash and a migration");
     }
     splitter.kill();
-    booker.kill();
-    let _successors = (campaign.start_splitter(), campaign.start_booker());
+    bookkeeper.kill();
+    let _successors = (campaign.start_splitter(), campaign.start_bookkeeper());
     campaign.await_progress("a crash of both stages");
 
     drop(traffic);
