@@ -77,7 +77,7 @@ fn now_ms() -> i64 {
 
 fn headers(delivery: &Delivery) -> Vec<(String, String)> {
     let text = |value: Option<&[u8]>| String::from_utf8(value.unwrap().to_vec()).unwrap();
-    delivery.headers().iter().map(|header| (header.name.to_owned(), text(header.value))).collect()
+    delivery.stored_headers().iter().map(|header| (header.name.to_owned(), text(header.value))).collect()
 }
 
 #[tokio::test(flavor = "multi_thread")]
