@@ -32,7 +32,7 @@ async fn a_table_is_ready_once_it_has_handled_its_last_message() {
     assert_eq!(table.finished().len(), 50);
     eventually("the service is ready", || zms.health().is_ready()).await;
 
-    // Each call asks for the end anew.
+    // Each call reads the end offsets again.
     for count in 51..55 {
         zms.send("orders", Message::new("later")).await.unwrap();
         within("the table has caught up", reader.caught_up()).await.unwrap();

@@ -6,14 +6,14 @@
 use std::sync::{Arc, OnceLock};
 
 use rdkafka::{
-    ClientContext, Message as _,
+    Message as _,
     consumer::{BaseConsumer, CommitMode, Consumer},
     message::{Header, OwnedHeaders},
-    producer::{BaseRecord, DeliveryResult, ProducerContext, ThreadedProducer},
+    producer::{BaseRecord, ThreadedProducer},
 };
 use zms_sdk::{Delivery, Message};
 
-use super::{Incumbent, Metric, TopicSetup, Workload, tally::Tally};
+use super::{Incumbent, Metric, TopicSetup, Workload, produce::Reports, tally::Tally};
 use crate::{
     Failure,
     job::Job,
@@ -69,21 +69,6 @@ fn ours(job: &Job) -> Result<Sample, Failure> {
         zms.close(super::CLOSE_TIMEOUT).await?;
         Ok(sample)
     })
-}
-
-struct Reports(Arc<Tally>);
-
-impl ClientContext for Reports {}
-
-impl ProducerContext for Reports {
-    type DeliveryOpaque = ();
-
-    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
-        match result {
-            Ok(_) => self.0.acknowledged(),
-            Err((error, _)) => self.0.failed(error.to_string()),
-        }
-    }
 }
 
 fn careful_loop(job: &Job) -> Result<Sample, Failure> {

@@ -125,7 +125,7 @@ impl Delivery {
     }
 }
 
-/// Gives an id to each output of `input` that has none. `scope` names whoever has handled the input, because
+/// Gives an id to each output of `input` that has none. `scope` identifies the group or the reader, because
 /// two groups make different outputs of it.
 ///
 /// Services keep these ids in their databases, so a later release must derive the same text from the same

@@ -77,7 +77,7 @@ struct Calls {
     worker: usize,
 }
 
-/// What the run has left for its lane.
+/// The messages that the run has not handled, which return to its lane.
 struct Remainder {
     lane: Option<Lane>,
     slices: VecDeque<BatchSlice>,
