@@ -93,7 +93,9 @@ impl AssignmentCheck {
         let Poll::Ready(response) = client.poll_assignment_faults() else { return };
         let is_complete = match &response {
             Ok(Some(faults)) => Some(faults.unowned.is_empty()),
-            Ok(None) | Err(_) => has_all_locks.then_some(true),
+            Ok(None) => has_all_locks.then_some(true),
+            // A failed request says nothing, so it must not end the wait.
+            Err(_) => Some(false),
         };
         let is_awaited = assigned.share.end_check(is_complete);
         let interval = match response {
