@@ -5,6 +5,7 @@ mod assignment;
 mod backpressure;
 mod barrier;
 mod batch;
+mod caught_up;
 mod control;
 mod dead_letter;
 mod fake;

@@ -10,8 +10,9 @@ use std::{
 use zms_core::consumer::backpressure::PollSize;
 use zms_sdk::producer::FailureKind;
 use zms_sdk_client::engine::{
-    AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, CopyName,
-    EngineError, FetchObstacle, LogIds, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
+    AssignmentListener, CommittedOffset, ConsumerClient, ConsumerControl, CopyName, EngineError,
+    FetchObstacle, GroupAssignment, LogIds, LogRange, OwnershipDeadline, Records, Start, TopicId,
+    TopicMetadata,
 };
 
 use super::{
@@ -227,8 +228,8 @@ impl ConsumerClient for FakeClient {
         Ok(())
     }
 
-    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
-        Poll::Ready(Ok(None))
+    fn poll_group_assignment(&mut self) -> Poll<Result<GroupAssignment, EngineError>> {
+        Poll::Ready(Ok(GroupAssignment::Undescribed))
     }
 
     fn known_end(&self, _: i32) -> Option<i64> {

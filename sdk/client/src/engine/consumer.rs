@@ -14,7 +14,7 @@ use zms_core::consumer::{
 use super::{
     CopyName, LogIds,
     failure::EngineError,
-    ownership::{AssignmentFaults, OwnershipDeadline},
+    ownership::{GroupAssignment, OwnershipDeadline},
     prefetch_budget::PrefetchBudget,
     records::Records,
 };
@@ -239,8 +239,8 @@ pub trait ConsumerClient: ConsumerControl + Send {
     fn refresh_partitions(&mut self, timeout: Duration) -> Result<(), EngineError>;
 
     /// Asks the brokers for the group's assignment, or returns their response to an earlier call. Does not
-    /// block. The result is `None` during a rebalance, and from brokers that cannot describe the group.
-    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>>;
+    /// block.
+    fn poll_group_assignment(&mut self) -> Poll<Result<GroupAssignment, EngineError>>;
 
     /// A partition's high watermark, if known. The client should keep it current while it does not fetch the
     /// partition, because the lag and the health rest on it. Does not block.

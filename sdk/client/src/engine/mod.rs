@@ -51,7 +51,7 @@ pub use self::{
     failure::{EngineError, FailureKind},
     log_ids::{ListedLog, LogIds, LogState},
     open::{ConsumerSpec, Engine, Membership, OpenError, ProducerSpec},
-    ownership::{AssignmentFaults, OwnershipDeadline},
+    ownership::{AssignmentFaults, GroupAssignment, OwnershipDeadline},
     partitioner::Partitioner,
     prefetch_budget::PrefetchBudget,
     producer::{Connections, Outcome, ProducerClient},

@@ -35,6 +35,17 @@ impl OwnershipDeadline {
     }
 }
 
+/// What the brokers say about a group's assignment.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum GroupAssignment {
+    /// The group is not rebalancing, and has these faults, if any.
+    Stable(AssignmentFaults),
+    /// The group is rebalancing, or the client has not joined it yet.
+    Rebalancing,
+    /// The brokers do not describe the group.
+    Undescribed,
+}
+
 /// The faults in the assignment of a group that is not rebalancing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AssignmentFaults {

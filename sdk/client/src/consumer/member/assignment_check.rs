@@ -21,7 +21,7 @@ use crate::{
         },
         status::health::Cause,
     },
-    engine::{AssignmentFaults, ConsumerClient, ConsumerSpec, EngineError},
+    engine::{AssignmentFaults, ConsumerClient, ConsumerSpec, EngineError, GroupAssignment},
     util::background::BackgroundQuery,
 };
 
@@ -80,7 +80,7 @@ impl AssignmentCheck {
             self.timer.reset(now + jittered(SETTLE_TIME));
         }
         let awaited_locks = client.awaited_locks();
-        let has_all_locks = awaited_locks.as_ref().is_some_and(Vec::is_empty);
+        let has_all_locks = awaited_locks.as_ref().map(Vec::is_empty);
         if let Some(partitions) = awaited_locks {
             report_locks(assigned, partitions);
         }
@@ -90,23 +90,23 @@ impl AssignmentCheck {
         if !assigned.has_assignment() || !self.timer.is_due(now) {
             return;
         }
-        let Poll::Ready(response) = client.poll_assignment_faults() else { return };
+        let Poll::Ready(response) = client.poll_group_assignment() else { return };
         let is_complete = match &response {
-            Ok(Some(faults)) => Some(faults.unowned.is_empty()),
-            Ok(None) => has_all_locks.then_some(true),
+            Ok(GroupAssignment::Stable(faults)) => Some(faults.unowned.is_empty()),
+            Ok(GroupAssignment::Undescribed) => has_all_locks,
             // A failed request says nothing, so it must not end the wait.
-            Err(_) => Some(false),
+            Ok(GroupAssignment::Rebalancing) | Err(_) => Some(false),
         };
-        let is_awaited = assigned.share.end_check(is_complete);
+        let is_awaited = assigned.share.end_check(is_complete, now);
         let interval = match response {
-            Ok(Some(faults)) if faults.unowned.is_empty() && !faults.has_other_topic => {
+            Ok(GroupAssignment::Stable(faults)) if faults.unowned.is_empty() && !faults.has_other_topic => {
                 (self.suspicion, self.repairs) = (None, 0);
                 *assigned.assignment_problem.lock() = None;
                 usual_interval(&clients.spec)
             }
-            Ok(Some(faults)) => self.handle_faults(faults, client, assigned, clients),
+            Ok(GroupAssignment::Stable(faults)) => self.handle_faults(faults, client, assigned, clients),
             // A problem stays in the health until a stable group has shown that it is over.
-            Ok(None) => {
+            Ok(GroupAssignment::Rebalancing | GroupAssignment::Undescribed) => {
                 let is_suspected =
                     self.suspicion.take().is_some() || assigned.assignment_problem.lock().is_some();
                 if is_suspected { SETTLE_TIME } else { usual_interval(&clients.spec) }

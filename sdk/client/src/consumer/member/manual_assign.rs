@@ -15,8 +15,8 @@ use crate::{
         partition::timer::{Timer, jittered},
     },
     engine::{
-        AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, Engine,
-        EngineError, FailureKind, FetchObstacle, OpenError, Records, TopicId, controlled::Controlled,
+        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, Engine, EngineError, FailureKind,
+        FetchObstacle, GroupAssignment, OpenError, Records, TopicId, controlled::Controlled,
     },
 };
 
@@ -182,8 +182,8 @@ impl ConsumerClient for ManualAssignConsumer {
         self.client.close();
     }
 
-    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
-        Poll::Ready(Ok(None))
+    fn poll_group_assignment(&mut self) -> Poll<Result<GroupAssignment, EngineError>> {
+        Poll::Ready(Ok(GroupAssignment::Undescribed))
     }
 }
 

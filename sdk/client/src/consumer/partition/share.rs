@@ -45,15 +45,31 @@ impl Share {
 
     /// Records whether every partition has an owner, if that is known. Returns `true` if another check is
     /// needed.
-    pub(crate) fn end_check(&self, is_complete: Option<bool>) -> bool {
+    pub(crate) fn end_check(&self, is_complete: Option<bool>, now: Instant) -> bool {
         let mut state = self.0.lock();
         if let State::Checking(since) = *state {
             *state = match is_complete {
-                Some(false) => State::Checking(Instant::now()),
-                None if since.elapsed() < UNKNOWN_LIMIT => *state,
+                Some(false) => State::Checking(now),
+                None if now.duration_since(since) < UNKNOWN_LIMIT => *state,
                 Some(true) | None => State::Final,
             };
         }
         *state != State::Final
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn time_ends_the_wait_only_if_the_brokers_never_describe_the_group() {
+        for (is_complete, ends) in [(None, true), (Some(false), false)] {
+            let (share, start) = (Share::default(), Instant::now());
+            share.request_check();
+            assert!(share.begin_check(start) && share.end_check(is_complete, start));
+            share.end_check(is_complete, start + UNKNOWN_LIMIT * 2);
+            assert_eq!(share.is_final(), ends);
+        }
     }
 }

@@ -11,8 +11,8 @@ use parking_lot::{Mutex, MutexGuard};
 use zms_core::consumer::backpressure::PollSize;
 
 use crate::engine::{
-    AssignmentFaults, CommittedOffset, ConsumerClient, ConsumerControl, CopyName, EngineError, FailureKind,
-    FetchObstacle, LogIds, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
+    CommittedOffset, ConsumerClient, ConsumerControl, CopyName, EngineError, FailureKind, FetchObstacle,
+    GroupAssignment, LogIds, LogRange, OwnershipDeadline, Records, Start, TopicId, TopicMetadata,
 };
 
 /// A broker whose partitions have 100 records each.
@@ -146,8 +146,8 @@ impl ConsumerClient for Client {
         Ok(())
     }
 
-    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
-        Poll::Ready(Ok(None))
+    fn poll_group_assignment(&mut self) -> Poll<Result<GroupAssignment, EngineError>> {
+        Poll::Ready(Ok(GroupAssignment::Undescribed))
     }
 
     fn known_end(&self, _: i32) -> Option<i64> {

@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::member_fetcher::Member;
 use crate::{
-    engine::{AssignmentFaults, EngineError, FailureKind, GroupMember},
+    engine::{AssignmentFaults, EngineError, FailureKind, GroupAssignment, GroupMember},
     kafka::{
         error::{from_code, kind_of},
         ffi::{self, BackgroundCalls, ErrorCode},
@@ -30,20 +30,27 @@ impl AssignmentQuery {
         Self { group, request: None, has_warned: false }
     }
 
-    pub(super) fn poll(&mut self, member: &Member) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+    pub(super) fn poll(&mut self, member: &Member) -> Poll<Result<GroupAssignment, EngineError>> {
         let Some(request) = &self.request else {
             self.request = self.start(member);
-            return if self.request.is_some() { Poll::Pending } else { Poll::Ready(Ok(None)) };
+            return if self.request.is_some() {
+                Poll::Pending
+            } else {
+                Poll::Ready(Ok(GroupAssignment::Rebalancing))
+            };
         };
         let Some(response) = request.result(Duration::ZERO) else { return Poll::Pending };
         self.request = None;
         let has_other_topic = member.context().has_other_topic.load(Relaxed);
         let broker_assigns = member.context().session.as_ref().is_some_and(|it| it.broker_assigns);
         Poll::Ready(match response {
-            Ok(faults) => Ok(faults.map(|faults| AssignmentFaults { has_other_topic, ..faults })),
+            Ok(Some(faults)) => Ok(GroupAssignment::Stable(AssignmentFaults { has_other_topic, ..faults })),
+            Ok(None) => Ok(GroupAssignment::Rebalancing),
             // With `group.protocol=consumer` a description needs a right on each topic of the group. Those
             // brokers compute the assignment themselves, and from their own metadata.
-            Err(code) if broker_assigns && kind_of(code) == FailureKind::Denied => Ok(None),
+            Err(code) if broker_assigns && kind_of(code) == FailureKind::Denied => {
+                Ok(GroupAssignment::Undescribed)
+            }
             Err(ErrorCode::UNSUPPORTED_FEATURE) => {
                 if !std::mem::replace(&mut self.has_warned, true) {
                     warn!(
@@ -51,7 +58,7 @@ impl AssignmentQuery {
                         "these brokers describe no groups, so a partition without an owner goes unnoticed"
                     );
                 }
-                Ok(None)
+                Ok(GroupAssignment::Undescribed)
             }
             Err(code) => Err(from_code(code)),
         })

@@ -61,8 +61,8 @@ use super::{
 };
 use crate::{
     engine::{
-        AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError,
-        FailureKind, FetchObstacle, Membership, OpenError, Records, TopicId, controlled::Controlled,
+        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
+        FetchObstacle, GroupAssignment, Membership, OpenError, Records, TopicId, controlled::Controlled,
     },
     util::thread::spawn_detached,
 };
@@ -344,7 +344,7 @@ impl ConsumerClient for KafkaConsumer {
         ffi::broker_ids(self.native.client(), timeout).map(drop).map_err(from_code)
     }
 
-    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
+    fn poll_group_assignment(&mut self) -> Poll<Result<GroupAssignment, EngineError>> {
         self.assignment_query.poll(&self.native)
     }
 

@@ -37,8 +37,8 @@ use self::{
 use super::{RocketMqEngine, broker::Pull, error::failure, io_thread::IoThread};
 use crate::{
     engine::{
-        AssignmentFaults, AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError,
-        FailureKind, FetchObstacle, Membership, OpenError, Records, TopicId,
+        AssignmentListener, CommittedOffset, ConsumerClient, ConsumerSpec, EngineError, FailureKind,
+        FetchObstacle, GroupAssignment, Membership, OpenError, Records, TopicId,
         prefetch_budget::PrefetchAccount,
     },
     util::timeout::bounded,
@@ -279,8 +279,8 @@ impl ConsumerClient for RocketMqConsumer {
 
     fn report_workers(&mut self, _: usize, _: &[Vec<i32>]) {}
 
-    fn poll_assignment_faults(&mut self) -> Poll<Result<Option<AssignmentFaults>, EngineError>> {
-        Poll::Ready(Ok(None))
+    fn poll_group_assignment(&mut self) -> Poll<Result<GroupAssignment, EngineError>> {
+        Poll::Ready(Ok(GroupAssignment::Undescribed))
     }
 
     fn awaited_locks(&self) -> Option<Vec<i32>> {
