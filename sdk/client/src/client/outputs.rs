@@ -28,6 +28,10 @@ use crate::{
     producer::{Demand, Producer, Resolver, SendError, Sending},
 };
 
+/// Brokers limit the compressed size, so a large output that they have taken says nothing about the next one.
+/// An output up to this size fits any plausible limit without compression.
+const MAX_COMPRESSED_IN_FLIGHT: usize = 16 << 10;
+
 /// Like the sender of dead letters, it does not hold the handle.
 #[derive(Clone)]
 pub(super) struct OutputSender(Arc<Shared>);
@@ -155,6 +159,7 @@ impl Shared {
         producer.send(message).await?;
         // The first producer belongs to the topic's lookup, which has ended now.
         if let Ok(producer) = self.resolver.resolve(&topic, Demand::Awaited).map(Producer::new) {
+            let size = if producer.compresses() { size.min(MAX_COMPRESSED_IN_FLIGHT) } else { size };
             let new = || Arc::new(Destination { producer, largest: 0.into(), highest_partition: 0.into() });
             let destination = self.destinations.entry(topic).or_insert_with(new);
             destination.largest.fetch_max(size, Relaxed);

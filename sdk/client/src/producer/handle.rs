@@ -178,6 +178,11 @@ impl Producer {
         self.topic.in_use()?.cluster()
     }
 
+    /// Returns `true` unless the topic's client is known to send uncompressed batches.
+    pub(crate) fn compresses(&self) -> bool {
+        self.topic.binding().is_none_or(|binding| binding.lease.key().compresses())
+    }
+
     /// Returns the number of messages that wait for their delivery report. Held messages are not included.
     pub fn in_flight(&self) -> usize {
         self.topic.in_use().map_or(0, |pipeline| pipeline.staged() + pipeline.in_flight())

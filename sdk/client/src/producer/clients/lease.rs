@@ -52,6 +52,13 @@ impl ClientKey {
             && self.properties == other.properties
             && self.adapts_linger == other.adapts_linger
     }
+
+    pub(crate) fn compresses(&self) -> bool {
+        let own = self.properties.iter().map(|(name, value)| (name, value));
+        own.chain(&self.cluster.properties).any(|(name, value)| {
+            matches!(&**name, "compression.type" | "compression.codec") && value != "none"
+        })
+    }
 }
 
 impl PartialEq for ClientKey {
