@@ -59,17 +59,17 @@ impl ImportArgs {
         let admin = context.admin().await?;
         let format = self.entry.format(&admin, Some(&self.name)).await?;
         let report = import(context, &self.name, &self.patterns, format, self.plan).await?;
+        let mut journal_failure = None;
         if !self.plan {
             // A service that had no registry must not get its replayed letters a second time.
-            if let Err(error) = journal::load(context, &self.name).await {
-                note(&format!(
-                    "warning: letters that were replayed without a registry may be replayed again: {error}"
-                ));
+            journal_failure = journal::load(context, &self.name).await.err();
+            if journal_failure.is_some() {
+                note("until this command succeeds, a replay repeats those that were made without a registry");
             }
             warn_for_java(&admin, report.topics.added().flat_map(str::parse).map(EntryName::Topic)).await;
             warn_for_java(&admin, report.groups.added().flat_map(str::parse).map(EntryName::Group)).await;
         }
-        Ok(view(&report, &self.name, self.plan))
+        Ok(view(&report, &self.name, self.plan, report.failure().or(journal_failure)))
     }
 }
 
@@ -82,7 +82,7 @@ async fn warn_for_java(admin: &Admin, entries: impl Iterator<Item = EntryName>) 
     }
 }
 
-fn view(report: &Report, cluster: &ClusterName, is_plan: bool) -> View {
+fn view(report: &Report, cluster: &ClusterName, is_plan: bool, failure: Option<CommandError>) -> View {
     let verb = if is_plan { "to add" } else { "added" };
     let mut text = String::new();
     let added: Vec<_> = report.topics.added().collect();
@@ -118,7 +118,7 @@ fn view(report: &Report, cluster: &ClusterName, is_plan: bool) -> View {
     for (name, Activity { members, lag }) in &report.activity {
         value["activity"][name] = json!({ "members": members, "lag": lag });
     }
-    View::Report { value, text, failure: report.failure() }
+    View::Report { value, text, failure }
 }
 
 /// Lists the added groups, with those that have members first.

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use zms_core::metadata::unregistered;
-use zms_sdk_client::{ClusterName, GroupName, Message, Producer, TopicName, Zms, engine::NewTopic};
+use zms_sdk_client::{
+    ClusterName, GroupName, Message, Producer, TopicName, Zms,
+    engine::{FailureKind, NewTopic},
+};
 
 use super::source::Source;
 use crate::{
@@ -19,6 +22,7 @@ use crate::{
         },
         brokers::{Brokers, endpoint::Endpoint},
     },
+    output::print::note,
 };
 
 const TOPIC: &str = "_zms_replays";
@@ -117,8 +121,18 @@ async fn read(context: &Context, cluster: &ClusterName) -> Result<Vec<Vec<u8>>, 
             error,
         };
         let mut payloads = Vec::new();
-        if log.admin.topic(&log.topic, timeout).map_err(failed)?.is_none() {
-            return Ok(payloads);
+        match log.admin.topic(&log.topic, timeout) {
+            Ok(Some(_)) => {}
+            Ok(None) => return Ok(payloads),
+            // Brokers with ACLs refuse the name even if no such topic exists.
+            Err(error) if error.kind == FailureKind::Denied => {
+                note(&format!(
+                    "warning: no right to describe topic {TOPIC}; if letters were replayed without a registry, \
+                     a replay repeats them"
+                ));
+                return Ok(payloads);
+            }
+            Err(error) => return Err(failed(error)),
         }
         log.ranges = log.admin.log_ranges(&log.topic, timeout).map_err(failed)?;
         let mut reader = LogReader::open(log, &reader, admin.registry())?;
@@ -131,4 +145,18 @@ async fn read(context: &Context, cluster: &ClusterName) -> Result<Vec<Vec<u8>>, 
         Ok(payloads)
     })
     .await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_record_of_release_0_2_0_opens_and_one_of_a_later_schema_is_refused() {
+        let stored = r#"{"schema":1,"topic":"dlq.billing","group":"billing","ids":["00c0ffee00c0ffee"]}"#;
+        let (topic, group, ids) = parse(stored.as_bytes()).unwrap();
+        assert_eq!((topic.as_str(), group.as_str()), ("dlq.billing", "billing"));
+        assert_eq!(ids.iter().map(ToString::to_string).collect::<Vec<_>>(), ["00c0ffee00c0ffee"]);
+        assert!(parse(stored.replace(":1,", ":2,").as_bytes()).is_none());
+    }
 }
