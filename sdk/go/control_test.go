@@ -107,6 +107,9 @@ func TestSendErrorsHaveAKind(t *testing.T) {
 			t.Error(kind, zms.KindOf(err), err)
 		}
 	}
+	if _, err := d.client.Send(d.ctx, "orders", zms.Message{DelayLevel: 3}); zms.KindOf(err) != "unsupported" {
+		t.Error("Kafka has no delay levels:", err)
+	}
 	if _, err := d.client.Send(d.ctx, "unknown", zms.Message{}); zms.KindOf(err) != "unregistered" {
 		t.Error(err)
 	}

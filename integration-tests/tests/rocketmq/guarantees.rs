@@ -189,3 +189,25 @@ fn records_that_are_passed_over_and_offsets_that_are_reset_are_counted() {
         });
     });
 }
+
+#[test]
+fn a_pipeline_catches_up_with_each_output_stored_once_and_in_order() {
+    const ORDERS: usize = 500;
+    on_each_engine(|site| {
+        let invoices = format!("{}-invoices", site.name);
+        site.create(&invoices, 12);
+        site.operator.done(&["group", "add", &invoices, "--topic", &invoices]);
+        site.serve(async |zms| {
+            site.send(zms, 0..ORDERS).await;
+            let output = invoices.clone();
+            let stage = zms.subscribe(&site.name).handle_blocking(move |it| it.send(&output, (&it).into()));
+            within_limit(TIMEOUT * 2, "the orders are done", stage.await.unwrap().caught_up()).await.unwrap();
+            let booked = Recorder::new();
+            let booking = join(&booked, zms.subscribe(&invoices)).await;
+            within_limit(TIMEOUT, "the invoices are booked", booking.caught_up()).await.unwrap();
+            booked.assert_once(0..ORDERS);
+            booked.assert_ordered();
+            assert!(booked.deliveries().iter().all(|invoice| invoice.id().is_some()));
+        });
+    });
+}

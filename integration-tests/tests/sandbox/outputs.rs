@@ -176,3 +176,19 @@ async fn a_replayed_dead_letter_gives_the_ids_of_its_first_call() {
     pipeline.finish(&billing).await;
     assert_eq!((pipeline.invoices.count(), pipeline.ids().len()), (3, 2));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_call_from_the_retry_topic_gives_the_ids_of_the_first_call() {
+    let pipeline = Pipeline::with_orders(1, 1).await;
+    pipeline.sandbox.failure_topics("billing").await.unwrap();
+    let policy = RetryPolicy::new().attempts(2).backoff(SOON, SOON).then(Exhausted::DeadLetter);
+    let subscriber = pipeline.zms.subscribe("billing").retry(policy.via_retry_topic());
+    let billing = subscriber.handle_blocking(|order: Delivery| {
+        invoice(&order);
+        // The topic has one partition, so this output fails after the first one is stored.
+        order.send("invoices", Message::from(&order).partition(if order.attempt() == 1 { 9 } else { 0 }));
+    });
+    let billing = billing.await.unwrap();
+    pipeline.invoices.at_least(3).await;
+    assert_eq!((billing.inspect().counts.stored_retries, pipeline.ids().len()), (1, 2));
+}
