@@ -5,6 +5,7 @@ use std::{
         Arc,
         atomic::{AtomicUsize, Ordering::SeqCst},
     },
+    thread,
     time::Duration,
 };
 
@@ -60,25 +61,37 @@ impl Estate {
         let idle = names("archive", 11);
         create(source, &[&orders[..], &logs, &jobs, &idle].concat(), "delete");
         create(source, &compacted, "compact");
-        for job in &jobs {
-            fixture.run_job(source, job, job);
-        }
+        // Each job waits seconds for its group, and each commit for its coordinator.
+        thread::scope(|scope| {
+            for job in &jobs {
+                scope.spawn(move || fixture.run_job(source, job, job));
+            }
+        });
         let plain: FutureProducer = client(source).create().unwrap();
         for topic in [&jobs[..], &compacted, &idle].concat() {
             send(&plain, &topic, "old");
         }
-        for (number, group) in names("console-consumer", 30).iter().enumerate() {
-            commit(source, group, &idle[number % 3], 0);
-            commit(source, group, &orders[number % 3], 0);
-        }
+        let dead_groups = names("console-consumer", 30);
+        thread::scope(|scope| {
+            for groups in dead_groups.chunks(30) {
+                scope.spawn(|| {
+                    for (number, group) in groups.iter().enumerate() {
+                        commit(source, group, &idle[number % 3], 0);
+                        commit(source, group, &orders[number % 3], 0);
+                    }
+                });
+            }
+        });
 
         let zms = block_on(Zms::builder().zookeeper(&fixture.operator.registry).without_snapshot().connect())
             .unwrap();
         let registry = Admin::new(Arc::new(fixture.operator.connect()));
         // One group of each 18 reads three topics.
         let groups = orders.chunks(20).flat_map(|all| [&all[..3]].into_iter().chain(all[3..].chunks(1)));
-        // The services of a large estate send less often, or they would leave the commands no CPU time.
-        let pace = Pace::PerSecond(if scale == 1 { 5 } else { 1 });
+        // The services of a large estate send only at their start. At one message a second, they and the broker
+        // would take four fifths of two cores from the commands.
+        let pace =
+            if scale == 1 { Pace::PerSecond(5) } else { Pace::Sequential { pause: Duration::from_hours(1) } };
         let services = groups.map(|topics| Service::start(&registry, &zms, topics, pace));
         let services = block_on(stream::iter(services).buffered(CONCURRENT_STARTS).collect());
         let readers: Vec<_> = logs.iter().map(|topic| PlainReader::start(source, topic)).collect();
