@@ -141,7 +141,8 @@ fn the_example_books_every_order_once() {
     campaign.start_member().process.stop().expect(0);
     campaign.run("topic grow $T --partitions 4");
 
-    campaign.run(&format!("topic migrate $T --to b --copy-history {QUICK}"));
+    // The copy cannot keep the order across the growth for a new group, and this test has none.
+    campaign.run(&format!("topic migrate $T --to b --copy-history --accept-history-loss {QUICK}"));
     replace(&mut victim);
     campaign.run(&format!("topic migrate $T --to a {QUICK}"));
     campaign.run("topic retire $T --cluster b --accept-auto-creation --yes");
