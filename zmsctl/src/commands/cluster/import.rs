@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use clap::Args;
 use glob::Pattern;
 use serde_json::{Value, json};
-use zms_sdk_client::ClusterName;
+use zms_sdk_client::{ClusterName, engine::FailureKind};
 use zms_sdk_operator::admin::{Admin, EntryName};
 
 use crate::{
@@ -62,9 +62,13 @@ impl ImportArgs {
         let mut journal_failure = None;
         if !self.plan {
             // A service that had no registry must not get its replayed letters a second time.
-            journal_failure = journal::load(context, &self.name).await.err();
-            if journal_failure.is_some() {
-                note("until this command succeeds, a replay repeats those that were made without a registry");
+            if let Err(error) = journal::load(context, &self.name).await {
+                note(&format!(
+                    "warning: letters that were replayed without a registry may be replayed again: {error}"
+                ));
+                // Brokers with ACLs refuse the journal's name even if no such topic exists.
+                let is_denied = matches!(&error, CommandError::Cluster { error, .. } if error.kind == FailureKind::Denied);
+                journal_failure = (!is_denied).then_some(error);
             }
             warn_for_java(&admin, report.topics.added().flat_map(str::parse).map(EntryName::Topic)).await;
             warn_for_java(&admin, report.groups.added().flat_map(str::parse).map(EntryName::Group)).await;

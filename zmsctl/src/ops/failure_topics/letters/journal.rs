@@ -4,10 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use zms_core::metadata::unregistered;
-use zms_sdk_client::{
-    ClusterName, GroupName, Message, Producer, TopicName, Zms,
-    engine::{FailureKind, NewTopic},
-};
+use zms_sdk_client::{ClusterName, GroupName, Message, Producer, TopicName, Zms, engine::NewTopic};
 
 use super::source::Source;
 use crate::{
@@ -22,7 +19,6 @@ use crate::{
         },
         brokers::{Brokers, endpoint::Endpoint},
     },
-    output::print::note,
 };
 
 const TOPIC: &str = "_zms_replays";
@@ -121,18 +117,8 @@ async fn read(context: &Context, cluster: &ClusterName) -> Result<Vec<Vec<u8>>, 
             error,
         };
         let mut payloads = Vec::new();
-        match log.admin.topic(&log.topic, timeout) {
-            Ok(Some(_)) => {}
-            Ok(None) => return Ok(payloads),
-            // Brokers with ACLs refuse the name even if no such topic exists.
-            Err(error) if error.kind == FailureKind::Denied => {
-                note(&format!(
-                    "warning: no right to describe topic {TOPIC}; if letters were replayed without a registry, \
-                     a replay repeats them"
-                ));
-                return Ok(payloads);
-            }
-            Err(error) => return Err(failed(error)),
+        if log.admin.topic(&log.topic, timeout).map_err(failed)?.is_none() {
+            return Ok(payloads);
         }
         log.ranges = log.admin.log_ranges(&log.topic, timeout).map_err(failed)?;
         let mut reader = LogReader::open(log, &reader, admin.registry())?;
