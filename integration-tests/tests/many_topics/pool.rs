@@ -17,6 +17,10 @@ use zms_sdk::{Message, Zms};
 const TOPICS: usize = 300;
 const BUSY: usize = 20;
 const PARTITIONS: usize = 3;
+/// The senders of each busy topic, and their pause on the busiest. Together they send about 50 messages a
+/// second. Ten times as many leave a debug build of the rebalance too little of two cores.
+const SENDERS: u16 = 3;
+const SHORTEST_PAUSE: Duration = Duration::from_millis(200);
 
 #[test]
 fn one_rebalance_levels_the_pool_under_load_and_frees_the_first_cluster() {
@@ -41,8 +45,8 @@ fn one_rebalance_levels_the_pool_under_load_and_frees_the_first_cluster() {
     await_that("the members are ready", || members.iter().all(|member| member.health().is_ready()));
     // The busiest topic has about ten times the rate of the quietest.
     let loads = (1..).zip(&workloads).map(|(rank, workload)| {
-        let pace = Pace::Sequential { pause: Duration::from_millis(20 * rank) };
-        block_on(workload.load("load").pace(pace).start(&[&producer]))
+        let pace = Pace::Sequential { pause: SHORTEST_PAUSE * rank };
+        block_on(workload.load("load").keys(SENDERS).pace(pace).start(&[&producer]))
     });
     let loads: Vec<_> = loads.collect();
     // The rate is that of the last minute, so it is steady once the load is as old.

@@ -7,13 +7,15 @@ use zms_integration_tests::{
     cli::{Operator, Server},
     proxy::Proxy,
     services::Shared,
-    wait::{await_that, block_on},
+    wait::{await_that, block_on, retry},
 };
 use zms_sdk_client::registry::port::Registry;
 
 const TOPICS: usize = 1000;
 const WITH_STANDBY: usize = 100;
 const PRODUCERS_EACH: usize = 40;
+/// A debug build needs a core for minutes to check so many topics for the first time.
+const FIRST_CHECKS: Duration = Duration::from_mins(5);
 const PRODUCER: &str = r#"{"proto":5,"role":"producer","probe":{"cluster":"a","reachable":true},"sends":"idle",
     "standby":{"cluster":"b","result":"usable"}}"#;
 
@@ -49,11 +51,13 @@ fn an_idle_server_with_1000_topics_and_4000_registrations_hardly_reads() {
     let counted = Operator { registry: format!("{}/{chroot}", proxy.address()) };
     let server = Server::spawn(&mut counted.command(&["serve", "--listen", "127.0.0.1:0", "-o", "json"]));
     let await_protected = |count| {
-        await_that(&format!("{count} topics are protected"), || {
-            server.get("/metrics").body.matches(r#"state="protected"} 1"#).count() == count
-        });
+        let is_reached = || server.get("/metrics").body.matches(r#"state="protected"} 1"#).count() == count;
+        retry(FIRST_CHECKS, Duration::from_secs(5), || is_reached().then_some(()).ok_or(count)).unwrap();
     };
     await_protected(WITH_STANDBY);
+    server.await_json_within("/api/status", FIRST_CHECKS, |status| {
+        status["freshness"]["findings"]["stale"] == false
+    });
     server.await_current();
     let before = proxy.traffic();
     let began = Instant::now();
