@@ -35,7 +35,7 @@ impl OwnershipDeadline {
     }
 }
 
-/// What the brokers say about a group's assignment.
+/// The state of a group's assignment, as the brokers report it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum GroupAssignment {
     /// The group is not rebalancing, and has these faults, if any.
